@@ -1,33 +1,33 @@
-"""CPU of the server a command, for every command that applications use, beside its peer (peer.py), in turns.
+"""CPU of the server a command, for every command that applications use, beside the quicker of its peers.
 
     python tests/bench/commands.py [--only REGEX] [--depth 16] [--rounds 3] [--cpu N] [--first REQUESTS]
-                                   [--table]
+                                   [--worker] [--table]
 
-One connection sends pipelines. What counts is the ratio of one run: machines are shared and noisy. With
-`--table` it prints what docs/performance.md has of it. `--first 'HELLO 3|CLIENT TRACKING ON'` measures every
-command for a client that has sent these.
-
-What one of the two does not know is passed over: SHOAL_BENCH_PEER names a newer peer (peer.py).
+One connection to each server sends pipelines, in turns (side_by_side.py). With `--table` it prints what
+docs/performance.md has of it. `--first 'HELLO 3|CLIENT TRACKING ON'` measures every command for a client that
+has sent these, and `--worker` while another client waits for a key. A peer that refuses a request is left out
+of that case.
 
 In a request `?1000` stands for a random number below that, `#` for the number of a key or element that is
-made before. Between `;` stand requests that are sent and counted as one.
+made before, and `@name` for the sum of a script of scripts/. Between `;` stand requests that are sent and
+counted as one.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
+import hashlib
 import random
 import re
-import socket
 import statistics
-import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
-import hiredis
-from bench import Server, encode
-from peer import COMMANDS, peer_version
+from bench import encode
+from side_by_side import Client, RefusedError, against_quicker, in_turns, peers_named, running
 
+PIPELINES_A_STEP = 16
+SCRIPTS = {path.stem: path.read_bytes() for path in Path(__file__).with_name("scripts").glob("*.lua")}
 TEXT = "x" * 20
 FILLS = {
     "strings": [(1000, f"SET s:# {TEXT}")],
@@ -82,6 +82,7 @@ lists    RPUSH l:?1000 {TEXT}|LPUSHX l:?1000 a|LPOP l:?1000|RPOP l:?1000 5|LLEN 
 lists    LINDEX l:?1000 7
 lists    LSET l:?1000 7 new|LTRIM l:?1000 0 18|LREM l:?1000 1 e7|LPOS l:?1000 e7|LINSERT l:?1000 BEFORE e7 x
 lists    LMOVE l:?1000 l:?1000 LEFT RIGHT|RPOPLPUSH l:1 l:1|BRPOP l:?1000 1|SORT l:?1000 ALPHA
+lists    SORT l:?1000 BY w:* GET s:*|SORT l:?1000 ALPHA STORE d|SORT_RO l:?1000 ALPHA LIMIT 0 5
 list     LINDEX L ?10000|LRANGE L 5000 5009|LREM L 1 m50
 sets     SADD t:?1000 m?200|SREM t:?1000 m?200|SISMEMBER t:?1000 m?200|SMISMEMBER t:?1000 m?200 m?200
 sets     SCARD t:?1000
@@ -127,8 +128,13 @@ vectors  VADD V VALUES 8{" ?100" * 8} m?5000|VSIM V VALUES 8{" ?100" * 8}|VSIM V
 vectors  VREM V m?3000|VISMEMBER V m?3000|VSETATTR V m?3000 {{}}|VGETATTR V m?3000|VEMB V m?3000|VCARD V
 vectors  VDIM V|VINFO V|VLINKS V m?3000|VRANDMEMBER V|VRANDMEMBER V 5|VRANGE V [m2 + 10
 strings  EVAL return{{redis.call('GET',KEYS[1]),redis.call('SET',KEYS[2],5)}} 2 s:?1000 s:?1000
+strings  EVALSHA @unlock 1 s:?1000 token|EVALSHA @count 1 c:?1000 60|EVALSHA @bucket 1 b:?1000 100 10 1?100000
+strings  EVALSHA @window 1 w:?1000 17?100000 60000 100|EVALSHA @json 1 j:?1000 ?1000
+strings  EVALSHA @job 4 id wait job: events ?1000
+hashes   EVALSHA @fields 1 h:?1000
 strings  MULTI ; GET s:?1000 ; SET s:?1000 5 ; EXEC
-strings  PING|ECHO hello|PUBLISH c x|SELECT 0|CLIENT SETNAME x|CLIENT ID|TIME|INFO
+strings  PING|ECHO hello|PUBLISH c x|SELECT 0|CLIENT SETNAME x|CLIENT ID|TIME
+strings  INFO|CLIENT LIST|CLIENT INFO|CONFIG GET maxmemory|CONFIG GET *|MEMORY STATS|MEMORY USAGE s:?1000
 """
 
 
@@ -145,52 +151,38 @@ def made(request: str, number: int, rng: random.Random) -> bytes:
     words = re.sub(r"\?(\d+)", lambda found: str(rng.randrange(int(found[1]))), request).replace(
         "#", str(number)
     )
+    words = re.sub(r"@(\w+)", lambda found: hashlib.sha1(SCRIPTS[found[1]]).hexdigest(), words)
     return b"".join(encode([word.encode() for word in each.split()]) for each in words.split(" ; "))
 
 
-class RefusedError(Exception):
-    """A request was answered with an error."""
-
-
-class Client:
-    def __init__(self, port: int) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port))
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._reader = hiredis.Reader()
-
-    def knows(self, command: str) -> bool:
-        self._socket.sendall(encode([b"COMMAND", b"INFO", command.encode()]))
-        while (reply := self._reader.gets()) is False:
-            self._reader.feed(self._socket.recv(1 << 20))
-        return reply != [None]
-
-    def run(self, requests: list[bytes], depth: int, replies: int = 1) -> None:
-        """Sends them in pipelines, and waits for the `replies` to each."""
-        for at in range(0, len(requests), depth):
-            part = requests[at : at + depth]
-            self._socket.sendall(b"".join(part))
-            waited = len(part) * replies
-            while waited:
-                reply = self._reader.gets()
-                if reply is False:
-                    self._reader.feed(self._socket.recv(1 << 20))
-                    continue
-                if isinstance(reply, hiredis.ReplyError):
-                    raise RefusedError(f"{part[-waited // replies]!r} was answered with {reply}")
-                waited -= not isinstance(reply, hiredis.PushNotification)
-
-
-def measure(server: Server, client: Client, case: tuple[str, str], options: argparse.Namespace) -> float:
-    """Microseconds of CPU a request, once."""
-    fill, request = case
+def prepared(client: Client, fill: str, request: str) -> bool:
+    """Gives a server the data of a case; whether it serves the request."""
     rng = random.Random(request)
-    client.run([encode([b"FLUSHALL"])], 1)
-    for count, line in FILLS[fill]:
-        client.run([made(line, number, rng) for number in range(count)], 500)
+    client.ask("FLUSHALL")
+    try:
+        for count, line in FILLS[fill]:
+            client.run([made(line, number, rng) for number in range(count)], 500)
+        client.run([made(request, 0, rng)], 1, request.count(" ; ") + 1)
+    except RefusedError:
+        if client.server.name == "shoal":
+            raise
+        return False
+    return True
+
+
+def measure(clients: list[Client], case: tuple[str, str], options: argparse.Namespace) -> list[float]:
+    """Microseconds of CPU a request, once: Shoal's, then those of the peers that serve it."""
+    fill, request = case
+    clients = [client for client in clients if prepared(client, fill, request)]
+    rng = random.Random(request)
     requests = [made(request, 0, rng) for _ in range(options.requests)]
-    before_s = server.cpu_s()
-    client.run(requests, options.depth, request.count(" ; ") + 1)
-    return (server.cpu_s() - before_s) / len(requests) * 1e6
+    size, replies = PIPELINES_A_STEP * options.depth, request.count(" ; ") + 1
+    took_s = in_turns(
+        [client.server for client in clients],
+        [requests[at : at + size] for at in range(0, len(requests), size)],
+        lambda number, step: clients[number].run(step, options.depth, replies),
+    )
+    return [each / len(requests) * 1e6 for each in took_s]
 
 
 def summary(ratios: list[tuple[float, str]]) -> str:
@@ -204,7 +196,8 @@ def summary(ratios: list[tuple[float, str]]) -> str:
 def name_of(fill: str, request: str) -> str:
     """The command, with a mark where the collection is a big one."""
     words = request.split()
-    name = " ".join(words[:2]) if words[0] in ("OBJECT", "XINFO", "CLIENT") else words[0]
+    has_two = words[0] in ("OBJECT", "XINFO", "CLIENT", "CONFIG", "MEMORY", "EVALSHA")
+    name = " ".join(words[: 1 + has_two]).replace("@", "")
     return f"{name} (of 10,000)" if fill in ("hash", "list", "set", "zset", "array") else name
 
 
@@ -216,36 +209,31 @@ def main() -> None:
     parser.add_argument("--requests", type=int, default=4000)
     parser.add_argument("--cpu", help="pin the servers to this core, and the client to another")
     parser.add_argument("--first", default="", help="what the client sends before all else, between |")
+    parser.add_argument("--worker", action="store_true", help="another client waits for a key meanwhile")
     parser.add_argument("--table", action="store_true", help="by name, as in docs/performance.md")
     options = parser.parse_args()
-    if options.cpu is not None:
-        os.sched_setaffinity(0, os.sched_getaffinity(0) - {int(options.cpu)})
     ratios = []
-    with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-        servers = [Server(name, command, directory, options.cpu, False) for name, command in COMMANDS.items()]
-        try:
-            both = [(server, Client(server.port)) for server in servers]
-            for _, client in both:
-                client.run([made(each, 0, random.Random()) for each in options.first.split("|") if each], 1)
-            for case in cases():
-                if not re.search(options.only, case[1]) or not both[1][1].knows(case[1].split()[0]):
-                    continue
-                try:
-                    rounds = [[measure(*each, case, options) for each in both] for _ in range(options.rounds)]
-                except RefusedError as refused:
-                    print(f"{'':24}  {case[1][:80]}: {refused}")
-                    both = [(server, Client(server.port)) for server in servers]
-                    continue
-                ours, theirs = (statistics.median(each) for each in zip(*rounds, strict=True))
-                ratios.append((ours / theirs, name_of(*case)))
-                if not options.table:
-                    print(f"{ours:8.2f} {theirs:8.2f} {ours / theirs:6.2f}  {case[1][:80]}", flush=True)
-        finally:
-            for server in servers:
-                server.stop()
+    with running(options.cpu) as servers:
+        clients = [Client(server) for server in servers]
+        workers = [Client(server) for server in servers if options.worker]
+        for worker in workers:
+            worker.send(encode([b"BLPOP", b"jobs", b"0"]))
+        for client in clients:
+            client.run([encode([b"SCRIPT", b"LOAD", text]) for text in SCRIPTS.values()], 1)
+            client.run([made(each, 0, random.Random()) for each in options.first.split("|") if each], 1)
+        for case in cases():
+            if not re.search(options.only, case[1]):
+                continue
+            rounds = [measure(clients, case, options) for _ in range(options.rounds)]
+            if len(rounds[0]) == 1:
+                continue
+            ours, theirs, ratio = against_quicker(rounds)
+            ratios.append((ratio, name_of(*case)))
+            if not options.table:
+                print(f"{ours:8.2f} {theirs:8.2f} {ratio:6.2f}  {case[1][:80]}", flush=True)
     if options.table:
         print(" · ".join(f"{name} {ratio:.2f}" for ratio, name in ratios))
-    print(f"\nbeside {peer_version()}, {options.depth} in a pipeline; {summary(ratios)}")
+    print(f"\nbeside {peers_named()}, {options.depth} in a pipeline; {summary(ratios)}")
 
 
 if __name__ == "__main__":

@@ -1,20 +1,20 @@
 """CPU time of a connection that asks little: what an application pays that connects for each of its requests,
-as those in PHP and on serverless platforms do. Shoal beside its peer (peer.py), in turns.
+as those in PHP and on serverless platforms do. Shoal beside the quicker of its peers, in turns.
 
     python tests/bench/connecting.py [--count 2000] [--rounds 5] [--cpu N] [NAME ...]
 
-It is the server's, with the kernel's part, in microseconds a connection; the least of the rounds counts.
+It is the server's, with the kernel's part, in microseconds a connection.
 """
 
 from __future__ import annotations
 
 import argparse
 import socket
-import tempfile
 
 from bench import Server, encode
-from peer import COMMANDS, peer_version
+from side_by_side import against_quicker, in_turns, peers_named, running
 
+VISITS_A_STEP = 20
 VISITS = {
     "PING": [[b"PING"]],
     "AUTH": [[b"AUTH", b"secret"], [b"SELECT", b"1"], [b"GET", b"page"], [b"SET", b"page", b"text"]],
@@ -37,11 +37,13 @@ def visit(port: int, requests: list[bytes]) -> None:
                 raise SystemExit(f"bench: {request!r} was answered with {reply!r}")
 
 
-def cpu_us(server: Server, requests: list[bytes], count: int) -> float:
-    before_s = server.cpu_s()
-    for _ in range(count):
-        visit(server.port, requests)
-    return (server.cpu_s() - before_s) / count * 1e6
+def cpu_us(servers: list[Server], requests: list[bytes], count: int) -> list[float]:
+    def visits(number: int, _: int) -> None:
+        for _ in range(VISITS_A_STEP):
+            visit(servers[number].port, requests)
+
+    steps = range(count // VISITS_A_STEP)
+    return [took_s / len(steps) / VISITS_A_STEP * 1e6 for took_s in in_turns(servers, steps, visits)]
 
 
 def main() -> None:
@@ -51,27 +53,18 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--cpu", help="pin the servers to this core")
     options = parser.parse_args()
-    print(f"peer: {peer_version()}; microseconds of CPU a connection\n")
+    print(f"peer: {peers_named()}; microseconds of CPU a connection\n")
     print("| visit | Shoal | peer | ratio |")
     print("|---|---|---|---|")
     for name in options.names or VISITS:
         requests = [encode(command) for command in VISITS[name]]
-        with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-            servers: list[Server] = []
-            try:
-                for server, command in COMMANDS.items():
-                    servers.append(Server(server, command, directory, options.cpu, False))
-                    if name == "AUTH":
-                        servers[-1].ask("CONFIG", "SET", "requirepass", "secret")
-                rounds = [
-                    [cpu_us(server, requests, options.count) for server in servers]
-                    for _ in range(options.rounds)
-                ]
-            finally:
-                for running in servers:
-                    running.stop()
-        shoal, peer = map(min, zip(*rounds, strict=True))
-        print(f"| {name} | {shoal:.0f} | {peer:.0f} | {shoal / peer:.2f} |", flush=True)
+        with running(options.cpu) as servers:
+            if name == "AUTH":
+                for server in servers:
+                    server.ask("CONFIG", "SET", "requirepass", "secret")
+            rounds = [cpu_us(servers, requests, options.count) for _ in range(options.rounds)]
+        shoal, peer, ratio = against_quicker(rounds)
+        print(f"| {name} | {shoal:.0f} | {peer:.0f} | {ratio:.2f} |", flush=True)
 
 
 if __name__ == "__main__":

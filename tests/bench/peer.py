@@ -1,6 +1,5 @@
-"""The server that Shoal is measured beside: valkey-server where it is installed, else redis-server.
-
-SHOAL_BENCH_PEER names another one by its path.
+"""The servers that Shoal is measured beside: the newest Valkey and Redis (`make peers`), else what is on the
+PATH. A benchmark with one peer takes the first. SHOAL_BENCH_PEER names another one by its path.
 """
 
 from __future__ import annotations
@@ -14,8 +13,17 @@ sys.path.append(str(Path(__file__).parents[1] / "support"))
 
 from programs import find, missing
 
+
+def _peers() -> list[str]:
+    if named := os.environ.get("SHOAL_BENCH_PEER"):
+        return [named]
+    newest = filter(None, map(find, ("valkey-9/valkey-server", "redis-8/redis-server")))
+    return list(newest) or [find("valkey-server") or "redis-server"]
+
+
 SHOAL = [sys.executable, "-m", "node"]
-PEER = [os.environ.get("SHOAL_BENCH_PEER") or find("valkey-server") or "redis-server"]
+PEERS = _peers()
+PEER = PEERS[:1]
 COMMANDS = {"shoal": SHOAL, "peer": PEER}
 
 
@@ -25,8 +33,8 @@ def demand(*programs: str) -> None:
         raise SystemExit(f"bench: {reason}")
 
 
-def peer_version() -> str:
+def peer_version(peer: str = PEERS[0]) -> str:
     """As people write it: `valkey 8.0.1`."""
-    told = subprocess.run([*PEER, "--version"], capture_output=True, text=True, check=True).stdout
+    told = subprocess.run([peer, "--version"], capture_output=True, text=True, check=True).stdout
     name, _, rest = told.partition(" server v=")
     return f"{name.split()[0].lower()} {rest.split()[0]}"
