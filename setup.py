@@ -26,7 +26,7 @@ from translate import is_of_another_cython, is_translated, prepare, translate, u
 
 # The longest first, so that no core is without work at the end.
 SOURCES = sorted(
-    [*Path("node/compiled").glob("*.pyx"), *Path("node/engine").glob("**/*.pyx")],
+    [*Path("node/compiled").glob("**/*.pyx"), *Path("node/engine").glob("**/*.pyx")],
     key=lambda path: (-path.stat().st_size, path),
 )
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.

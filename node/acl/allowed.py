@@ -50,7 +50,10 @@ class Commands:
 
     def allows(self, command: Command) -> bool:
         """Whether the command is allowed with any arguments."""
-        return (command.name in self.exceptions) != self.future or bool(command.flags & Flag.NO_AUTH)
+        return self.allows_named(command.name) or bool(command.flags & Flag.NO_AUTH)
+
+    def allows_named(self, name: bytes) -> bool:
+        return (name in self.exceptions) != self.future
 
     def allows_with(self, command: Command, argv: list[bytes]) -> bool:
         """Whether it is allowed with these."""

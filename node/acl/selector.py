@@ -109,8 +109,14 @@ class Selector:
     def _allows_channel(self, channel: bytes, use: ChannelUse) -> bool:
         return allows_channel(self.channels, channel, use.is_pattern)
 
-    def reads_every_key(self) -> bool:
-        return self.all_keys or bool(self.keys.get(b"*", Access.NONE) & Access.READ)
+    def reads_every_key(self, name: bytes, database: int, written: bytes | None) -> bool:
+        """Whether the command of this name may read any key of a database, and write one."""
+        if not self.commands.allows_named(name) or not (self.databases is None or database in self.databases):
+            return False
+        return self.all_keys or (
+            bool(self.keys.get(b"*", Access.NONE) & Access.READ)
+            and (written is None or self._allows_key(written, Access.WRITE.value))
+        )
 
     # Descriptions, in the words of rules
 

@@ -305,18 +305,6 @@ class Acl:
         now_ms = self._clock.now_ms
         self.log.add(reason, context, what, user, client_line(session, now_ms), now_ms)
 
-    def reads_every_key(self, session: Session, name: bytes, argv: list[bytes]) -> bool:
-        """Whether a selector allows the request and may read all keys: SORT reads some it does not name."""
-        if not session.restricted or session.from_primary:
-            return True
-        command = self.catalog.find(name)
-        assert command is not None, "who asks is a command"
-        request = _request(session, command, argv)
-        return any(
-            selector.hindrance(request) is None and selector.reads_every_key()
-            for selector in self._user_of(session).selectors
-        )
-
     # Changes
 
     def set_user(self, caller: Session, name: bytes, words: Sequence[bytes]) -> None:

@@ -71,7 +71,7 @@ class User:
     def rights(self) -> Rights:
         """What is known of them already; made for the first session of this user."""
         if self._rights is None:
-            self._rights = Rights(self._allowance)
+            self._rights = Rights(self._allowance, self._reads_every_key)
         return self._rights
 
     def forget_rights(self) -> None:
@@ -112,6 +112,10 @@ class User:
         if not limits or (None, None) in limits:
             return bool(limits)
         return Patterns(limits, needed_of(command))
+
+    def _reads_every_key(self, name: bytes, database: int, written: bytes | None) -> bool:
+        """Whether one selector lets a command read any key of a database, and write one."""
+        return any(selector.reads_every_key(name, database, written) for selector in self.selectors)
 
     def accepts(self, given: bytes) -> bool:
         """Whether the user may log in with the password of this hash. Every password is compared."""

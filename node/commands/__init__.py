@@ -12,11 +12,12 @@ from node import engine
 
 @cache
 def load_all() -> None:
-    """Imports every file of this package, but not the packages in it, and the engine's types with theirs."""
+    """Imports every file of this package, but not the packages in it, and all of the engine."""
     _load(__name__, __path__)
-    for type_ in iter_modules(engine.__path__, f"{engine.__name__}."):
-        if type_.ispkg:
-            _load(type_.name, import_module(type_.name).__path__)
+    for found in iter_modules(engine.__path__, f"{engine.__name__}."):
+        module = import_module(found.name)
+        if found.ispkg:
+            _load(found.name, module.__path__)
 
 
 @cache

@@ -3,7 +3,7 @@
 
 from libc.stdint cimport int64_t
 
-from node.compiled.plane cimport NO_KEYS, Keys, Native, Plane, takes
+from node.compiled.plane cimport Keys, Native, Plane, is_keyless, takes
 from node.engine.crc16 cimport slot_of
 from node.engine.numbers cimport parse_integer
 from node.engine.request cimport Request
@@ -18,53 +18,31 @@ cdef bint place_keys(Plane plane, Native native) noexcept:
         plane.placed_slot = plane.key_slots[1] = slot
         plane.key_count = plane.placed_word = plane.key_words[0] = 1
         return plane._served[slot]
-    if native.whole != NULL:
-        plane.key_count = plane.placed_word = 0
-        for word in range(native.keys_count):
-            if not _place_some(plane, &native.keys[word]):
-                return False
-        plane.key_slots[1] = plane.placed_slot
-        return True
-    plane.first_key = 0
-    if native.step == NO_KEYS:
-        return True
-    plane.first_key = 1
-    plane.key_slots[1] = slot_of(plane.words[1], plane.sizes[1])
-    if not plane._served[plane.key_slots[1]]:
-        return False
-    if native.step > 0:
-        word = 1 + native.step
-        while word < plane.count:
-            slot = plane.key_slots[word] = slot_of(plane.words[word], plane.sizes[word])
-            if slot != plane.key_slots[1] and (plane._by_slot or not plane._served[slot]):
-                return False
-            word += native.step
+    plane.key_count = plane.placed_word = plane.first_key = 0
+    for word in range(native.keys_count):
+        if not _place_some(plane, &native.keys[word]):
+            return False
+    plane.key_slots[1] = plane.placed_slot
     return True
 
 
 cdef bint list_keys(Plane plane, Native native) noexcept:
-    """The keys that `place_keys` has found are in `key_words` then, whosever the command is; False where they cannot be
-    told.
-    """
-    cdef int word = 1, end = plane.count if native.step else 2
-    if native.whole != NULL:
+    """The keys that `place_keys` has found are in `key_words` then, and those of a script; False where they cannot be told."""
+    cdef int number
+    if not is_keyless(native):
         return True
-    if native.step == NO_KEYS:
-        if not native.command.runs_script or given_keys(plane) < 0:
-            return False
-        word, end = 3, 3 + given_keys(plane)
-    plane.key_count = 0
-    while word < end:
-        plane.key_words[plane.key_count] = word
-        plane.key_count += 1
-        word += max(native.step, 1)
+    if not native.command.runs_script or given_keys(plane) < 0:
+        return False
+    plane.key_count = given_keys(plane)
+    for number in range(plane.key_count):
+        plane.key_words[number] = 3 + number
     return True
 
 
 cdef int given_keys(Plane plane) noexcept:
-    """How many keys a script is given; -1 when that is not a digit, or there are fewer words."""
-    cdef int count = plane.words[2][0] - c"0"
-    return count if plane.sizes[2] == 1 and 0 <= count <= min(9, plane.count - 3) else -1
+    """How many keys a script is given; -1 when that is no number, or there are fewer words."""
+    cdef int64_t count
+    return <int> count if parse_integer(plane.words[2], plane.sizes[2], &count) and 0 <= count <= plane.count - 3 else -1
 
 
 cdef bint allows(Plane plane, command) except -1:
@@ -100,16 +78,28 @@ cdef int find_keys(Request request, const Keys* keys, int* first) noexcept:
 
 
 cdef bint _place_some(Plane plane, const Keys* keys) noexcept:
-    """The same of keys of the engine's commands. What is wrong with their number is the handler's to say."""
-    cdef int word, slot, last = find_keys(plane, keys, &word)
+    """The same of some of them. What is wrong with their number is the handler's to say."""
+    cdef int word, last
+    if keys.is_target:
+        for word in range(keys.begin, plane.count - 1):
+            if plane.is_word(word, keys.keyword) and not _place_one(plane, keys, word + 1):
+                return False
+        return True
+    last = find_keys(plane, keys, &word)
     while word <= last and word < plane.count:  # a range of unknown step would be Python's
-        slot = slot_of(plane.words[word], plane.sizes[word])
-        if not plane._served[slot] or (plane.placed_word and slot != plane.placed_slot and plane._by_slot):
+        if not _place_one(plane, keys, word):
             return False
-        if not plane.placed_word:
-            plane.placed_word, plane.placed_slot = word, slot
-        if not keys.names_slot:
-            plane.key_words[plane.key_count] = word
-            plane.key_count += 1
         word += keys.step
+    return True
+
+
+cdef inline bint _place_one(Plane plane, const Keys* keys, int word) noexcept:
+    cdef int slot = slot_of(plane.words[word], plane.sizes[word])
+    if not plane._served[slot] or (plane.placed_word and slot != plane.placed_slot and plane._by_slot):
+        return False
+    if not plane.placed_word:
+        plane.placed_word, plane.placed_slot = word, slot
+    if not keys.names_slot:
+        plane.key_words[plane.key_count] = word
+        plane.key_count += 1
     return True

@@ -2,7 +2,7 @@
 
 from node.compiled.plane cimport Handler, Native, Plane
 
-cdef Native declare(Plane plane, bytes name, Handler run, tuple event, int step)
+cdef Native declare(Plane plane, bytes name, Handler run)
 cdef Native find(Plane plane)
 cdef Native native_of(spec)
 cdef bint is_named(Plane plane, const char* name, size_t size) noexcept

@@ -5,11 +5,11 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy, memset
 
-from node.compiled.plane cimport KEYS_MAX, LOOKUP_PLACES, NO_KEYS, Handler, Keys, Named, Native, Plane
+from node.compiled.plane cimport KEYS_MAX, LOOKUP_PLACES, Handler, Keys, Named, Native, Plane, is_keyless
 from node.engine.command cimport Whole
 from node.engine.records cimport NOTED
 
-from node.registry.keyspec import Index, KeyFlag, KeyNum, Keyword, Range
+from node.registry.keyspec import Index, KeyFlag, KeyNum, Keyword, Range, Unknown
 from node.registry.spec import Flag
 
 cdef enum:
@@ -17,20 +17,14 @@ cdef enum:
     SUBCOMMAND = 256  # added to the length of `container|subcommand`, which is not a word that a client sends
 
 
+cdef object _STORE = Keyword(b"STORE", 2)  # for the key that SORT writes, whose place no specification tells
 cdef dict _of_engine = {}  # by handler: what native_of found, for all planes of this process
 
 
-cdef Native declare(Plane plane, bytes name, Handler run, tuple event, int step):
-    """Called by the modules that hold compiled commands.
-
-    `event` is that of a change, None for a command that only reads; `step` is 0 for a command of one key, NO_KEYS,
-    or every so many words there is one.
-    """
+cdef Native declare(Plane plane, bytes name, Handler run):
+    """Called by the modules that hold compiled commands which are not the engine's."""
     cdef Native native = Native()
     native.run = run
-    native.event = event
-    native.writes = event is not None
-    native.step = step
     plane._declared[name] = native
     return native
 
@@ -73,17 +67,16 @@ cdef int _follow_one(Plane plane, bytes name, command, size_t mark, bint reads, 
     if declared is None or len(name) > NAME_BYTES_MAX or command.is_wrapped:
         return 0
     # PING, too, is refused like a write: those who only ask hear of a full disk by it.
-    needs_all = declared.writes or command.is_propagated or (declared.step == NO_KEYS and not declared.is_of_session)
+    needs_all = declared.writes or command.is_propagated or (is_keyless(declared) and not declared.is_of_session)
     if not (writes if needs_all else reads):
         return 0
-    if declared.step == NO_KEYS and command.noting is not None:
+    if is_keyless(declared) and command.noting is not None:
         return 0  # only its handler knows the keys, whose use is to be noted
     native = Native()
-    native.run, native.event, native.writes = declared.run, declared.event, declared.writes
-    native.step, native.whole = declared.step, declared.whole
-    native.is_quiet, native.is_of_session = declared.is_quiet, declared.is_of_session
+    native.run, native.whole, native.writes = declared.run, declared.whole, declared.writes
+    native.fits_units, native.is_of_session = declared.fits_units, declared.is_of_session
     native.keys, native.keys_count, native.has_one_key = declared.keys, declared.keys_count, declared.has_one_key
-    native.has_only_keys, native.keyword = declared.has_only_keys, declared.keyword
+    native.has_only_keys, native.keywords = declared.has_only_keys, declared.keywords
     native.reads_keys = native.whole != NULL and command.reads_keys
     native.lends = native.whole != NULL and command.name == b"GET"
     native.notes_use, native.always_touches = command.noting is not None, command.name == b"TOUCH"
@@ -150,19 +143,26 @@ cdef bint is_named(Plane plane, const char* name, size_t size) noexcept:
 
 
 cdef Native native_of(spec):
-    """Of a command of the engine, None when only Python can tell where all of its keys are."""
+    """Of a command of the engine, None when only Python can tell where all of its keys are.
+
+    Every word behind a STORE counts as a key. So a request may seem to have one too many, and then Python has the last word.
+    """
     cdef Native native = Native()
     cdef Keys* keys
     cdef int at
-    if spec.find_keys is not None or len(spec.keys) > KEYS_MAX:
+    # Keys that are read through patterns are the handler's to check.
+    specs = [each for each in spec.keys if type(each.begin) is not Unknown or not each.flags & KeyFlag.RO]
+    if len(specs) > KEYS_MAX:
         return None
-    for at, described in enumerate(spec.keys):
+    native.keywords = []
+    for at, described in enumerate(specs):
         keys = &native.keys[at]
-        keys.keyword, keys.names_slot = NULL, bool(described.flags & KeyFlag.NOT_KEY)
-        if type(described.begin) is Keyword and described.find == Range(-1, 1, 2):
-            native.keyword = described.begin.keyword.lower()
-            keys.begin, keys.step, keys.last, keys.count_at = described.begin.start_from, 1, 0, 0
-            keys.keyword = native.keyword
+        keys.names_slot = bool(described.flags & KeyFlag.NOT_KEY)
+        begin = _STORE if type(described.begin) is Unknown else described.begin
+        if type(begin) is Keyword and described.find in (Range(-1, 1, 2), Range(), Unknown()):
+            native.keywords.append(keyword := begin.keyword.lower())
+            keys.keyword, keys.begin, keys.step = keyword, begin.start_from, 1
+            keys.is_target = described.find != Range(-1, 1, 2)
             continue
         if type(described.begin) is not Index or type(described.find) not in (Range, KeyNum):
             return None
@@ -172,10 +172,10 @@ cdef Native native_of(spec):
         else:
             keys.count_at = keys.begin + described.find.count_index
             keys.begin += described.find.first
-    native.keys_count = len(spec.keys)
+    native.keys_count = len(specs)
     keys = &native.keys[0]
-    native.has_one_key = len(spec.keys) == 1 and keys.begin == 1 and keys.last == 0 and not keys.count_at and not keys.names_slot
-    native.has_only_keys = len(spec.keys) == 1 and keys.begin == 1 and keys.last == -1 and keys.step == 1 and not keys.count_at
+    native.has_one_key = len(specs) == 1 and keys.begin == 1 and keys.last == 0 and not keys.count_at and not keys.names_slot
+    native.has_only_keys = len(specs) == 1 and keys.begin == 1 and keys.last == -1 and keys.step == 1 and not keys.count_at
     native.whole = (<Whole> spec.handler).run
     native.writes = bool(spec.flags & Flag.WRITE)
     return native

@@ -10,11 +10,9 @@ from node.compiled.key_costs cimport KeyCosts
 from node.compiled.request cimport WORDS_MAX, Request
 from node.compiled.use_clock cimport UseClock
 from node.engine.request cimport Handler as WholeHandler
-from node.engine.rights cimport Rights
 
 cdef enum:
     LOOKUP_PLACES = 512
-    NO_KEYS = -1
     KEYS_MAX = 3
     LENT_MAX = 16
     READ_BYTES = 65536
@@ -31,7 +29,7 @@ cdef enum:
     ODD = 2  # not in the ordinary form: the careful reader's
 
 
-# Runs the request at hand and writes its reply: PASS, or how many changes it made.
+# Runs the request at hand, which changes no data by itself, and writes its reply: 0, or PASS.
 ctypedef int (*Handler)(Plane plane) except -2
 
 cdef struct Keys:  # where some of a request's keys are
@@ -41,6 +39,7 @@ cdef struct Keys:  # where some of a request's keys are
     int count_at  # the word that says how many there are from `begin` on; 0: `last` says it
     bint names_slot  # it is not a key, but a word with the slot of a node that is to be asked
     const char* keyword  # they stand behind this word, which comes at `begin` or later, and are half of the rest; NULL: no such
+    bint is_target  # in place of that, one stands behind each such word
 
 
 cdef class Native:
@@ -48,9 +47,9 @@ cdef class Native:
 
     cdef Handler run
     cdef WholeHandler whole  # a command of the engine, which never passes; NULL: `run` is to be called
-    cdef Keys[KEYS_MAX] keys  # of such a command
+    cdef Keys[KEYS_MAX] keys
     cdef int keys_count
-    cdef bytes keyword  # that of `keys`
+    cdef list keywords  # those of `keys`
     cdef bint has_one_key  # which is the first word behind the name
     cdef bint has_only_keys  # behind the name
     cdef object command
@@ -62,10 +61,8 @@ cdef class Native:
     cdef bint reads_keys  # which clients that track are remembered with
     cdef bint lends  # what it replies with stays where it is until something changes
     cdef bint always_touches  # even for a client that has asked for NO-TOUCH
-    cdef int step  # there is a key every so many words from the first on; 0: only one; NO_KEYS
-    cdef bint is_quiet  # of those without keys: nothing but its reply is due
+    cdef bint fits_units  # of those that are not the engine's: transactions and scripts may run it here
     cdef bint is_of_session  # it concerns the client's session alone: see sessions.pyx
-    cdef tuple event  # class and name of the change, as `Changes.log` has them
 
 
 cdef struct Lent:  # a long string that stands in a reply without having been copied into it
@@ -81,11 +78,10 @@ cdef struct Named:
 
 
 cdef class Plane(Request):
-    cdef int[WORDS_MAX] key_words  # where the keys of a command of the engine are
+    cdef int[WORDS_MAX] key_words  # where the keys of the request are
     cdef int key_count
     # The session
     cdef PyObject* session  # while requests of it are served
-    cdef Rights rights  # of a user that may not do everything, else None
     cdef bint is_subscribed  # the session, which so hears what it publishes
     cdef uint64_t reader  # its number if it is remembered with the keys it reads, else 0
     cdef bint is_guarded  # its requests are all Python's now
@@ -134,11 +130,10 @@ cdef class Plane(Request):
     cdef object queues  # waiting.Queues: clients that wait for keys; None in the stream of a primary
     cdef dict _waited  # their keys
     cdef dict _watched  # those of WATCH
-    cdef bint _is_only_waited  # nobody else looks at changes, but those who track
+    cdef bint _is_only_waited  # nobody else looks at changes, but those who track: a unit needs no Python then
     cdef Invalidation _invalidation
     cdef object _noticed  # what it is among those who watch changes
     cdef bint _invalidates  # it is among them
-    cdef bint _in_unit
     cdef bytearray _unit  # what is to be propagated of it
     cdef int _unit_commands
     # The run of requests that is being timed
@@ -154,3 +149,8 @@ cdef class Plane(Request):
 cdef inline bint takes(Native native, int count) noexcept:
     """Whether a request of so many words may be one of this command."""
     return count == native.arity or -count <= native.arity < 0
+
+
+cdef inline bint is_keyless(Native native) noexcept:
+    """Whether it is not the engine's, and has no keys or places them itself."""
+    return native.whole == NULL and not native.keys_count

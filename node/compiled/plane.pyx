@@ -77,7 +77,7 @@ cdef class Plane(Request):
         not.
         """
         cdef Lent* lent
-        if size <= STRING_BYTES_MAX or not self._may_lend or self._in_unit or self._lent_count == LENT_MAX:
+        if size <= STRING_BYTES_MAX or not self._may_lend or self.in_unit or self._lent_count == LENT_MAX:
             return Request.reply_bulk(self, data, size)
         if self._running is None or not self._running.lends:
             return Request.reply_bulk(self, data, size)

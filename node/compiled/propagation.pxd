@@ -8,3 +8,5 @@ cdef bytes in_one(Request request)
 cdef int propagate_input(Plane plane) except -1
 cdef int propagate_unit(Plane plane) except -1
 cdef int hand_unit_over(Plane plane) except -1
+cdef bint needs_python(Plane plane) noexcept
+cdef int serve_waiting(Plane plane) except -1

@@ -33,9 +33,9 @@ cdef enum:
 cdef int apply(Plane plane, object session, Native native, size_t start, size_t end, int changes) except -2:
     """Has others told of what the request at hand has changed, which is counted; how much that was."""
     cdef int heard = _heard(plane) if plane.is_watched() else BY_NOBODY
-    if heard == BY_WATCHERS or (plane.has_expired and not plane._in_unit):
+    if heard == BY_WATCHERS or (plane.has_expired and not plane.in_unit):
         propagate_input(plane)  # of what came before
-        _apply_in_python(plane, session, native, changes)
+        _apply_in_python(plane, session, native)
         return changes
     if plane.has_expired:
         _propagate_expired(plane)
@@ -45,14 +45,14 @@ cdef int apply(Plane plane, object session, Native native, size_t start, size_t 
     add(plane._changes, at.changes_total, changes)
     if plane._invalidates:
         invalidate(plane, session)
-    if native.whole != NULL and plane.retold_count != NOT_RETOLD:
+    if plane.retold_count != NOT_RETOLD:
         propagate_input(plane)
         if plane.retold_count == 1:
             propagate(plane, plane.retold.start, plane.retold.size)
         elif plane.retold_count:
             told = in_one(plane)
             propagate(plane, PyBytes_AS_STRING(told), PyBytes_GET_SIZE(told))
-    elif plane._in_unit:
+    elif plane.in_unit:
         if PyList_GET_SIZE(plane._sinks):
             propagate(plane, plane._input + start, end - start)
     elif PyList_GET_SIZE(plane._sinks):
@@ -60,7 +60,7 @@ cdef int apply(Plane plane, object session, Native native, size_t start, size_t 
             propagate_input(plane)
             plane._told_from = start
         plane._told_to = end
-    if heard == BY_THE_WAITING:
+    if heard == BY_THE_WAITING and not plane.in_unit:
         propagate_input(plane)  # before what they take
         (<Queues> plane.queues).serve_now()
     return changes
@@ -72,46 +72,60 @@ cdef bytes in_one(Request request):
     return told if request.retold_count == 1 else MULTI_TEXT + told + EXEC_TEXT
 
 
+cdef bint needs_python(Plane plane) noexcept:
+    """Whether Python must know of a unit from its start, since somebody there looks at each change."""
+    return plane.is_watched() and not plane._is_only_waited
+
+
 cdef int _heard(Plane plane) except -1:
     """Who among those that watch changes has to hear of the request's. Where all are clients that wait for keys, or have sent
     WATCH, only they do whose keys are among them: some client does in most systems, and others should not pay for it.
+
+    In a unit they hear of it here and now, and those who wait are served at its end.
     """
     cdef int number, heard = BY_NOBODY
+    cdef bint is_touched = False
     cdef tuple name
     cdef Queues queues = plane.queues
-    if not plane._is_only_waited or plane._in_unit or plane._running.whole == NULL:
+    if not plane._is_only_waited:
         return BY_WATCHERS
     for number in range(plane.change_count):
         change = &plane.changes[number]
         name = (change.db, PyBytes_FromStringAndSize(change.key, change.size))
-        if name in plane._watched:
-            return BY_WATCHERS
+        if plane._watched and name in plane._watched:
+            if not plane.in_unit:
+                return BY_WATCHERS
+            is_touched = True
         if name in (plane._waited if change.event[0] else plane._after.claimed):
-            if queues is None or plane._invalidates:
+            if queues is None or (plane._invalidates and not plane.in_unit):
                 return BY_WATCHERS
             queues.ready[name] = None
             heard = BY_THE_WAITING
+    if plane.in_unit and plane.has_expired:
+        plane._after.notice_in_unit(plane._changes.log, plane._noticed)
+    if is_touched:
+        plane._after.notice_in_unit(changes_in(plane), plane._noticed)
     return heard
 
 
-cdef int _apply_in_python(Plane plane, object session, Native native, int changes) except -1:
+cdef int serve_waiting(Plane plane) except -1:
+    """A unit that Python knew nothing of has ended."""
+    if (<Queues> plane.queues).ready:
+        plane.queues.serve()
+    return 0
+
+
+cdef int _apply_in_python(Plane plane, object session, Native native) except -1:
     """Has a change applied as that of a command in Python would be: replicas, the AOF and watchers are told."""
     cdef object call = <object> read(session, at.session_call)
     cdef list argv = words_of(plane)
-    cdef int word
     plane.is_unsettled = True
-    if native.whole != NULL:
-        write(call, at.call_slot, plane.placed_slot)
-        plane._changes.log += changes_in(plane)
-        if plane.retold_count != NOT_RETOLD:
-            plane._changes.rewritten = retold_in(plane, plane.db.index)
-    else:
-        kind, event = native.event
-        write(call, at.call_slot, plane.key_slots[plane.first_key])
-        for word in range(plane.first_key, plane.count if native.step > 0 else plane.first_key + 1, max(native.step, 1)):
-            plane._changes.log.append((kind, event, argv[word], plane.db.index))
+    write(call, at.call_slot, plane.placed_slot)
+    plane._changes.log += changes_in(plane)
+    if plane.retold_count != NOT_RETOLD:
+        plane._changes.rewritten = retold_in(plane, plane.db.index)
     write(call, at.call_now, plane.now_ms)
-    if plane._in_unit:  # which somebody else has begun
+    if plane.in_unit:  # which somebody else has begun
         plane._after.apply(session, native.command, argv)
         return 0
     plane._pushes.current = session
@@ -131,7 +145,7 @@ cdef int propagate_input(Plane plane) except -1:
 cdef int propagate(Plane plane, const char* data, size_t size) except -1:
     """Tells replicas and the AOF these commands; of a transaction it gathers them until its end."""
     cdef bytes commands
-    if plane._in_unit:
+    if plane.in_unit:
         # Several are between MULTI and EXEC already, which stand once around all.
         if size > MULTI_BYTES and memcmp(data, MULTI_TEXT, MULTI_BYTES) == 0:
             data += MULTI_BYTES

@@ -11,7 +11,7 @@ from node.compiled.attributes cimport place_of, read
 from node.engine.crc16 cimport slot_of
 from node.engine.numbers cimport write_integer
 from node.compiled.natives cimport declare
-from node.compiled.plane cimport NO_KEYS, Plane
+from node.compiled.plane cimport Plane
 from node.compiled.propagation cimport propagate_input
 from node.compiled.request cimport PASS
 from node.compiled.sending cimport push
@@ -106,6 +106,8 @@ cdef int publish(Plane plane) except -2:
     cdef list patterns = None
     if plane.is_subscribed:
         return PASS
+    if plane.in_unit and (plane._invalidates or (PyList_GET_SIZE(plane._sinks) and not plane._by_slot)):
+        return PASS  # the message has its place among what the unit tells replicas, or clients that track
     if publisher.channels or publisher.patterns:
         channel = plane.word(1)
         audience = PyDict_GetItem(publisher.channels, channel)
@@ -136,5 +138,5 @@ def install(Plane plane not None, pubsub, dict channels, dict patterns, dict slo
     publisher.pubsub, publisher.turn_messages = pubsub, turn_messages
     publisher.channels, publisher.patterns, publisher.slots = channels, patterns, slots
     plane.publisher = publisher
-    declare(plane, b"PUBLISH", publish, None, NO_KEYS).is_quiet = True
-    declare(plane, b"SPUBLISH", spublish, None, NO_KEYS).is_quiet = True
+    declare(plane, b"PUBLISH", publish).fits_units = True
+    declare(plane, b"SPUBLISH", spublish)

@@ -11,7 +11,7 @@ from node.compiled.attributes cimport read
 from node.compiled.natives cimport find
 from node.compiled.openssl cimport ROOM_BYTES_MIN, SslHandle, receive
 from node.compiled.places cimport at, fd_of
-from node.compiled.plane cimport NO_KEYS, ODD, READ_BYTES, REQUEST, UNFINISHED, WORD_BYTES_MAX, Native, Plane
+from node.compiled.plane cimport ODD, READ_BYTES, REQUEST, UNFINISHED, WORD_BYTES_MAX, Native, Plane, is_keyless
 from node.compiled.request cimport WORDS_MAX
 from node.compiled.slots cimport table_at
 from node.compiled.table cimport Table
@@ -151,7 +151,7 @@ cdef size_t approach_requests(Plane plane, size_t place, size_t end) noexcept:
     while count < BATCH and place < end and parse(plane, &place, end) == REQUEST:
         if not word:  # the others are likely to be of the same command
             native = find(plane) if plane.count else None
-            word = 3 if native is not None and native.step == NO_KEYS else 1  # scripts
+            word = 3 if native is not None and is_keyless(native) else 1  # scripts
         if plane.count > word:
             keys[count], sizes[count] = plane.words[word], plane.sizes[word]
             slots[count] = slot_of(keys[count], sizes[count])

@@ -5,13 +5,8 @@ they can place. Who reads requests, and tells others of the changes, is plane.py
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.list cimport PyList_GET_SIZE
-from cpython.object cimport PyObject
 
 from node.engine.crc16 cimport slot_of
-from node.engine.records cimport TIMED, deadline_of
-from node.compiled.slots cimport table_at
-from node.compiled.table cimport Table
-from node.engine.table cimport find, hash_of, record_at
 
 
 cdef class Request(Whole):
@@ -29,32 +24,6 @@ cdef class Request(Whole):
         self.key_slots[word] = slot
         self.first_key = self.first_key or word
         return self._served[slot] and (slot == self.key_slots[self.first_key] or not self._by_slot)
-
-    # The keys
-
-    cdef int look(self, int word) except -2:
-        """Looks for the key that stands at `word`: FOUND, MISSING, or PASS for one whose time is over."""
-        self.hashes[word] = hash_of(self.words[word], self.sizes[word])
-        if self.look_again(word) == MISSING:
-            return MISSING
-        if self.record[0] & TIMED and deadline_of(self.record) <= self.now_ms:
-            return PASS
-        return FOUND
-
-    cdef int look_again(self, int word) noexcept:
-        """The same for a key that was looked for before: FOUND or MISSING."""
-        cdef PyObject* found = table_at(self.slots, self.key_slots[word])
-        self.entry = NULL
-        self.record = NULL
-        if found == NULL:
-            self.table = None
-            return MISSING
-        self.table = <Table> found
-        self.entry = find(&self.table.data, self.words[word], self.sizes[word], self.hashes[word])
-        if self.entry == NULL:
-            return MISSING
-        self.record = record_at(self.entry)
-        return FOUND
 
     # Who is told of changes
 

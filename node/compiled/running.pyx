@@ -10,10 +10,10 @@ from node.compiled.call_counts cimport CallCounts
 from node.compiled.clock cimport now_ns
 from node.compiled.gates cimport list_keys, place_keys
 from node.compiled.places cimport at
-from node.compiled.plane cimport INPUT_BYTES_MAX, NO_KEYS, Native, Plane
+from node.compiled.plane cimport INPUT_BYTES_MAX, Native, Plane
 from node.compiled.propagation cimport apply
 from node.compiled.reading cimport parse, words_of
-from node.compiled.request cimport FOUND, PASS
+from node.compiled.request cimport PASS
 from node.compiled.tracking cimport remember_reader
 from node.engine.records cimport note_of
 from node.engine.request cimport Key
@@ -22,7 +22,7 @@ from node.engine.table cimport note_at
 
 cdef int run_command(Plane plane, object session, Native native, size_t start, size_t end) except -2:
     """Runs a compiled command, times it, and applies what it changed."""
-    cdef int changes
+    cdef int changes, word
     cdef size_t before = plane.out_bytes
     if not place_keys(plane, native):
         plane.waits = False
@@ -36,18 +36,16 @@ cdef int run_command(Plane plane, object session, Native native, size_t start, s
     if native.whole != NULL:
         changes = _run_whole(plane, session, native)
     else:
-        plane.has_expired = False  # of the request before
         changes = native.run(plane)
     if changes == PASS:
         plane.out_bytes = before
         if not plane._calls:
             plane._running = None
         return PASS
-    if native.step == NO_KEYS and not native.is_quiet:
-        plane.is_unsettled = True  # publishing and scripts have effects of all kinds
     plane._calls += 1
     if native.notes_use and (native.whole == NULL or not plane.refusal.size):
-        _note_use(plane, native)
+        for word in range(plane.key_count):
+            _note_use(plane, native, plane.key_words[word])
     if changes:
         changes = apply(plane, session, native, start, end, changes)
     if plane.reader and native.reads_keys:
@@ -76,25 +74,7 @@ cdef int _run_whole(Plane plane, object session, Native native) except -2:
     return plane.change_count + plane.has_expired
 
 
-cdef int _note_use(Plane plane, Native native) except -1:
-    """Notes that the keys of the request at hand were used."""
-    cdef int word = plane.first_key, end = plane.count if native.step > 0 else word + 1
-    cdef uint32_t before, after
-    if native.whole != NULL:
-        for word in range(plane.key_count):
-            _note_use_at(plane, native, plane.key_words[word])
-        return 0
-    while word < end:
-        if plane.look_again(word) == FOUND:
-            before = note_of(plane.record)
-            after = plane._uses.used(before, plane.now_ms, native.writes, plane._touches or native.always_touches)
-            if after != before:
-                plane.table._note_at(plane.entry, after)
-        word += max(native.step, 1)
-    return 0
-
-
-cdef int _note_use_at(Plane plane, Native native, int word) except -1:
+cdef int _note_use(Plane plane, Native native, int word) except -1:
     """Notes that a key of the request at hand was used."""
     cdef Key key
     cdef uint32_t before, after
@@ -138,7 +118,7 @@ cdef int end_run(Plane plane, object session) except -1:
     plane._took_ns = elapsed_ns = now_ns() - plane._since_ns
     command = plane._running.command
     note_time(plane, command, elapsed_ns, calls)
-    if not plane._in_unit:
+    if not plane.in_unit:
         set_last(session, command)
     plane._calls = 0
     plane._running = None
@@ -154,6 +134,6 @@ cdef int end_run(Plane plane, object session) except -1:
 cdef int note_time(Plane plane, object command, int64_t elapsed_ns, int calls) noexcept:
     """Counts calls, and what they took together."""
     (<CallCounts> <object> read(command, at.command_counts)).count(elapsed_ns, calls)
-    if not plane._in_unit:
+    if not plane.in_unit:
         plane._stats.commands_ns += elapsed_ns
     return 0

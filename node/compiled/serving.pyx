@@ -256,7 +256,6 @@ cdef int _begin_here(Plane plane, object connection, object session, size_t* pla
         ran = run_transaction(plane, session, place, end)
         if ran > 0:
             plane.done += ran
-            plane.is_unsettled = True
             return REQUEST
         if ran == 0 and end - start <= TRANSACTION_BYTES_MAX:
             return TRANSACTION

@@ -14,7 +14,7 @@ from node.compiled.attributes cimport place_of, read, write
 from node.compiled.binding cimport bind, count_done, set_last, set_time
 from node.compiled.natives cimport declare
 from node.compiled.places cimport at
-from node.compiled.plane cimport NO_KEYS, Handler, Plane
+from node.compiled.plane cimport Handler, Plane
 from node.compiled.propagation cimport propagate_input
 from node.compiled.reading cimport words_of
 from node.compiled.request cimport PASS
@@ -99,8 +99,7 @@ cdef int _set_text(Plane plane, Py_ssize_t place, int word) except -2:
 
 
 cdef int _declare(Plane plane, bytes name, Handler handler) except -1:
-    native = declare(plane, name, handler, None, NO_KEYS)
-    native.is_quiet = native.is_of_session = True
+    declare(plane, name, handler).is_of_session = True
     return 0
 
 

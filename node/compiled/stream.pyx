@@ -9,7 +9,7 @@ from node.compiled.binding cimport bind
 from node.compiled.clock cimport now_ns
 from node.compiled.natives cimport find
 from node.compiled.places cimport at, is_a
-from node.compiled.plane cimport NO_KEYS, PARTIAL_BYTES_MAX, READ_BYTES, REQUEST, UNFINISHED, Native, Plane, takes
+from node.compiled.plane cimport PARTIAL_BYTES_MAX, READ_BYTES, REQUEST, UNFINISHED, Native, Plane, takes
 from node.compiled.propagation cimport propagate_input
 from node.compiled.reading cimport parse
 from node.compiled.request cimport PASS
@@ -58,7 +58,7 @@ def obey(Plane plane not None, session not None, bytes data not None, double end
             break
         plane._start = start  # always of a whole request: `end_run` may read it again
         native = find(plane) if plane.count else None
-        if native is None or native.step == NO_KEYS:
+        if native is None or native.whole == NULL:
             break
         if not takes(native, plane.count):
             break

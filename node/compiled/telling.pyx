@@ -7,7 +7,7 @@ Python need, as those of sessions.pyx do.
 
 from node.compiled.info cimport write_text
 from node.compiled.natives cimport declare
-from node.compiled.plane cimport NO_KEYS, Plane
+from node.compiled.plane cimport Plane
 from node.compiled.reading cimport words_of
 from node.compiled.request cimport PASS
 from node.compiled.sessions cimport begin_in_python, run
@@ -46,7 +46,5 @@ def install(Plane plane not None, info_) -> None:
     """`info_` is the node's `Info`."""
     plane.info = info_
     for name in _NAMES:
-        native = declare(plane, name, run, None, NO_KEYS)
-        native.is_quiet = native.is_of_session = True
-    native = declare(plane, b"INFO", info, None, NO_KEYS)
-    native.is_quiet = native.is_of_session = True
+        declare(plane, name, run).is_of_session = True
+    declare(plane, b"INFO", info).is_of_session = True

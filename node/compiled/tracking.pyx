@@ -18,7 +18,7 @@ cdef int remember_reader(Plane plane) except -1:
         current, plane._pushes.current = plane._pushes.current, <object> plane.session
         plane._invalidation.on_too_many()
         plane._pushes.current = current
-        if not plane._in_unit:
+        if not plane.in_unit:
             reply_held(plane)
     return 0
 
@@ -36,7 +36,7 @@ cdef int invalidate(Plane plane, object session) except -1:
         current, plane._pushes.current = plane._pushes.current, session
         plane._invalidation.key_changed(PyBytes_FromStringAndSize(change.key, change.size), session)
         plane._pushes.current = current
-    return 0 if plane._in_unit else reply_held(plane)
+    return 0 if plane.in_unit else reply_held(plane)
 
 
 cdef int reply_held(Plane plane) except -1:

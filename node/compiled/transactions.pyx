@@ -4,7 +4,7 @@
 One that arrives whole, as clients send a pipeline, runs as one unit without a queue. Where the client waits for replies
 before EXEC, its requests go into the session's `node.session.queue.Queue`, which is that of the dispatcher: Python adds
 the requests that are not ordinary, and can take over at any of them. EXEC runs the queue here if all in it is ordinary
-still. A request whose handler passes is run by Python, within the unit, and so is one without keys, such as PUBLISH.
+still. A request whose handler passes is run by Python, within the unit, and so are most of those without keys.
 
 All other transactions are Python's, and those longer than a megabyte.
 """
@@ -18,8 +18,8 @@ from node.compiled.clock cimport now_ns
 from node.compiled.gates cimport allows, may, place_keys
 from node.compiled.natives cimport declare, find, is_named
 from node.compiled.places cimport Py_None, Py_True, at as known, is_a
-from node.compiled.plane cimport NO_KEYS, REQUEST, UNFINISHED, Native, Plane, takes
-from node.compiled.propagation cimport hand_unit_over, propagate_input, propagate_unit
+from node.compiled.plane cimport REQUEST, UNFINISHED, Native, Plane, takes
+from node.compiled.propagation cimport hand_unit_over, needs_python, propagate_input, propagate_unit, serve_waiting
 from node.compiled.reading cimport parse, words_of
 from node.compiled.request cimport PASS
 from node.compiled.running cimport end_run, look_closer, note_time, run_command
@@ -44,7 +44,7 @@ cdef bint _is_ordinary(Plane plane, Native native) except -1:
         native is not None
         and native.run != watch
         and not native.is_of_session  # SELECT and AUTH change what the others run with
-        and (native.step != NO_KEYS or plane.rights is None and not native.command.has_keys)
+        and (native.whole != NULL or native.fits_units or plane.rights is None and not native.command.has_keys)
         and takes(native, plane.count)
         and place_keys(plane, native)
         and (plane.rights is None or may(plane, native))
@@ -53,7 +53,7 @@ cdef bint _is_ordinary(Plane plane, Native native) except -1:
 
 cdef bint _is_elsewhere(Plane plane, Native native, int* slot) noexcept:
     """Whether the keys of the request at hand do not share the `slot` of those before, as they must in a cluster."""
-    if native.step == NO_KEYS:
+    if not plane.key_count and not plane.placed_word:
         return False
     if slot[0] >= 0 and plane._by_slot and plane.key_slots[1] != slot[0]:
         return True
@@ -87,17 +87,17 @@ cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int co
     cdef Native native
     cdef bytes reply
     plane.reply_length(c"*", count)
-    if plane.is_watched():
-        units = plane._units()  # who watches looks at each change, which is one of a unit
+    if needs_python(plane):
+        units = plane._units()
         denied = _begin_unit(plane, session, units)
-    plane._in_unit = True
+    plane.in_unit = True
     try:
         for _ in range(count):
             plane._start = start = place[0]
             parse(plane, place, end)
             native = find(plane)
             out_before = plane.out_bytes
-            if native.step != NO_KEYS and run_command(plane, session, native, start, place[0]) != PASS:
+            if (native.whole != NULL or native.fits_units) and run_command(plane, session, native, start, place[0]) != PASS:
                 if plane.out_bytes > plane._look_above:
                     look_closer(plane, session, native, out_before, start, place[0])
                 continue
@@ -111,9 +111,10 @@ cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int co
             plane.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
     finally:
         end_run(plane, session)
-        plane._in_unit = False
+        plane.in_unit = False
         if units is None:
             propagate_unit(plane)
+            serve_waiting(plane)
         else:
             hand_unit_over(plane)
             units.end_unit(session, denied)
@@ -155,8 +156,6 @@ cdef int run_transaction(Plane plane, object session, size_t* place, size_t end)
 
 cdef int watch(Plane plane) except -2:
     cdef object session = <object> plane.session
-    if plane.obeys:
-        return PASS  # a primary sends no such thing
     plane._open_transactions.watch(session, words_of(plane)[1:])
     bind(plane, session)  # from here on somebody looks at changes
     plane.reply(b"+OK\r\n", 5)
@@ -267,4 +266,6 @@ def install(Plane plane, units, transactions, type session):
     at.queue = place_of(session, "queue")
     at.watch = place_of(session, "watch")
     plane._units = units
-    declare(plane, b"WATCH", watch, None, 1)
+    native = declare(plane, b"WATCH", watch)
+    native.keys_count, native.has_only_keys = 1, True
+    native.keys[0].begin, native.keys[0].last, native.keys[0].step = 1, -1, 1

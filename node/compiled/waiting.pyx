@@ -322,6 +322,7 @@ cdef class Queues:
         call = <object> read(session, at.session_call)
         write(call, at.call_now, self._clock.now_ms)
         if read(session, at.session_rights) != Py_None and (refusal := self._refusal(session, waiter.argv)) is not None:
+            self.plane.is_unsettled = True
             self._clients.unblock(session, error(refusal))
             return True
         pushes.waiter = session
@@ -335,6 +336,7 @@ cdef class Queues:
             except CommandError as refused:
                 reply = error(refused.text)
             if not is_told and (self._changes.log or reply is not None):  # keys may have expired when they were looked at
+                self.plane.is_unsettled = True
                 self._apply(session, waiter.argv)
         finally:
             pushes.waiter = None
@@ -399,6 +401,7 @@ cdef class Queues:
         cdef Plane plane = self.plane
         cdef object session = waiter.session, connection
         if not waiter.is_plain or not plane._is_free or <size_t> PyBytes_GET_SIZE(reply) > plane._look_above:
+            plane.is_unsettled = True
             self._on_served(session, waiter.argv, reply)
             self._clients.unblock(session, reply)
             return 0
@@ -414,6 +417,7 @@ cdef class Queues:
             write(connection, at.connection_queued, True)
             plane.with_output.append(connection)
         if not is_steady(connection):
+            plane.is_unsettled = True
             connection.resume()
         return 0
 
@@ -502,4 +506,5 @@ cdef bint begin_wait(Plane plane, object connection, object session, Native nati
 
 
 def install(Plane plane not None, Queues queues not None):
-    plane.queues, queues.plane = queues, plane
+    plane.queues = plane.within.queues = queues
+    queues.plane = plane

@@ -61,7 +61,7 @@ cdef class Whole:
 cdef Request run_words(Whole command, call, list argv, bint again):
     """Runs a command for the session of `call`. What came of it is in the request, which is `called`, until the next one runs."""
     cdef Request request = called
-    cdef object changes = call.changes
+    cdef object changes = call.changes, session = call.session
     cdef object word
     cdef int at, count = <int> len(argv)
     request.make_room(count)
@@ -73,11 +73,12 @@ cdef Request run_words(Whole command, call, list argv, bint again):
     request.db, request.now_ms, request.version = call.db, call.now_ms, call.reply.version
     request.notes_new, request.on_missed = changes.notes_new, changes.on_missed
     request.notes_replaced, request.notes_parts = changes.notes_replaced, changes.notes_parts
-    request.out_bytes, request.obeys = 0, call.session.from_primary
+    request.out_bytes, request.obeys = 0, session.from_primary
+    request.rights, request.in_unit = session.rights, session.deny_blocking
     request.begin()
     request.is_followed, request.tries_again = bool(changes.sinks), again
     command.run(request)
-    request.db = request.on_missed = None  # they may be of a node that ends
+    request.db = request.on_missed = request.rights = None  # they may be of a node that ends
     return request
 
 

@@ -6,6 +6,7 @@ from libc.string cimport memcpy
 from node.engine.buffer cimport Buffer
 from node.engine.keyspace cimport Keyspace
 from node.engine.numbers cimport write_integer
+from node.engine.rights cimport Rights
 from node.engine.table cimport Table
 
 
@@ -54,6 +55,8 @@ cdef class Request:
     cdef Keyspace db
     cdef int64_t now_ms
     cdef int version  # of the protocol
+    cdef Rights rights  # of a user that may not do everything, else None
+    cdef bint in_unit  # a transaction or a script has called it
     cdef bint obeys  # the primary has done it: no limit is asked
     # The reply
     cdef char* out

@@ -10,6 +10,7 @@ cdef class Patterns:
 
 cdef class Rights:
     cdef object _find
+    cdef object reads_every_key
     cdef dict _known
     cdef tuple _fast
 

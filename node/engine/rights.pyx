@@ -51,9 +51,11 @@ cdef class Patterns:
 cdef class Rights:
     """Those of one user, as they are now."""
 
-    def __init__(self, find):
-        """`find` tells of a command: True, Patterns, or False when each request must be looked at."""
-        self._find = find
+    def __init__(self, find, reads_every_key):
+        """`find` tells of a command: True, Patterns, or False when each request must be looked at. `reads_every_key` is asked by
+        a command that reads keys which it does not name: see node.acl.user.
+        """
+        self._find, self.reads_every_key = find, reads_every_key
         self._known = {}
 
     def forget(self):

@@ -6,17 +6,19 @@ BY pattern without `*` means: leave the order as it is.
 
 Text is compared byte by byte, as C does in the locale "C"; numbers are read as scores are.
 
-Who may use patterns is Python's to say (node.commands.sort).
+A pattern may lead to any key. So it is for users who may read every key, and in a cluster it needs the sorted key's hash tag.
 
 Source: the page of SORT; sort.c of Redis 7.2 for what happens to equal and missing weights.
 """
 
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 from libc.stdlib cimport free, qsort
 from libc.string cimport memchr, memcmp, memset
 
 from node.engine.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport whole
+from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport parse_double
 from node.engine.hashes.common cimport find_hash
 from node.engine.hashes.value cimport Field, find_field, is_hash, next_deadline
@@ -26,7 +28,7 @@ from node.engine.lists.value cimport (
     Cursor as ItemCursor, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
 )
 from node.engine.memory cimport allocate
-from node.engine.request cimport FOUND, Key
+from node.engine.request cimport FOUND, Key, Request
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as MemberCursor, Member, is_set, next_member, open_cursor as open_members, set_length, spell,
 )
@@ -35,6 +37,9 @@ from node.engine.values cimport release
 from node.engine.zsets.value cimport (
     Cursor as ScoredCursor, Member as ScoredMember, is_zset, next_member as next_scored, open_cursor as open_scored, zset_length,
 )
+
+from node.registry.keyspec import key as key_at, unknown_keys
+from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE, compiled
 
 
 cdef struct Pattern:  # a C string: what follows a zero byte does not count
@@ -48,6 +53,7 @@ cdef struct Pattern:  # a C string: what follows a zero byte does not count
 
 
 cdef struct Options:
+    int reaching  # the first BY or GET that reads other keys, 0 without one
     bint alpha, descending
     bint as_it_is  # some BY has a pattern without a star
     bint has_by
@@ -125,15 +131,58 @@ cdef bint _read_options(Request request, Options* options, bint may_store) noexc
             at += 1
             options.by, options.has_by = _pattern(request.words[at], request.sizes[at]), True
             options.as_it_is = options.as_it_is or options.by.is_fixed
+            if not options.by.is_fixed and not _may_reach(request, options, at):
+                return False
         elif request.is_word(at, b"get") and left:
             at += 1
             options.get[options.get_count] = _pattern(request.words[at], request.sizes[at])
             options.get_count += 1
+            if not _may_reach(request, options, at):
+                return False
         else:
             request.refuse_syntax()
             return False
         at += 1
+    if options.reaching and request.rights is not None and not request.obeys and not _reads_every_key(request, options, may_store):
+        request.refuse(b"ERR BY option of SORT denied due to insufficient ACL permissions." if request.sizes[options.reaching] == 2
+                       else b"ERR GET option of SORT denied due to insufficient ACL permissions.")
+        return False
     return True
+
+
+cdef bint _may_reach(Request request, Options* options, int word) noexcept nogil:
+    """Whether the keys that the pattern at `word` leads to are here; else the request is refused."""
+    cdef const char* text = request.words[word]
+    cdef size_t size = request.sizes[word]
+    options.reaching = options.reaching or word - 1
+    if request.db.readable is None or (size == 1 and text[0] == c"#"):
+        return True
+    if _is_of_one_slot(text, size) and slot_of(text, size) == slot_of(request.words[1], request.sizes[1]):
+        return True
+    request.refuse(
+        b"ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
+        if request.sizes[word - 1] == 2
+        else b"ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
+    )
+    return False
+
+
+cdef bint _is_of_one_slot(const char* text, size_t size) noexcept nogil:
+    """Whether no wildcard of a pattern stands before the end of its hash tag, or anywhere if it has none."""
+    cdef const char* opening = <const char*> memchr(text, c"{", size)
+    cdef const char* closing = NULL if opening == NULL else <const char*> memchr(opening, c"}", text + size - opening)
+    cdef size_t at
+    if closing != NULL and closing != opening + 1:
+        size = closing - text
+    for at in range(size):
+        if text[at] == c"*" or text[at] == c"?" or text[at] == c"[" or text[at] == c"\\":
+            return False
+    return True
+
+
+cdef bint _reads_every_key(Request request, const Options* options, bint may_store) noexcept with gil:
+    target = PyBytes_FromStringAndSize(request.words[options.target], request.sizes[options.target]) if options.target else None
+    return request.rights.reads_every_key(b"SORT" if may_store else b"SORT_RO", request.db.index, target)
 
 
 # What other keys hold
@@ -410,8 +459,8 @@ cdef void _store(Request request, int word, BigList* big) noexcept nogil:
     request.reply_integer(count)
 
 
-cdef void _run(Request request, bint may_store, bint alike) noexcept nogil:
-    """With `alike` the order must be the same at each replica, for what a script goes on with, as for what is stored."""
+cdef void _run(Request request, bint may_store) noexcept nogil:
+    """The order is the same on every node for what a script goes on with, as for what is stored."""
     cdef Options options
     cdef Elements elements
     cdef Key key
@@ -421,7 +470,7 @@ cdef void _run(Request request, bint may_store, bint alike) noexcept nogil:
         if not is_list(key.record) and not is_set(key.record) and not is_zset(key.record):
             request.refuse_type()
         else:
-            _order(request, key.record, &options, alike or options.target, &elements, &start, &stop)
+            _order(request, key.record, &options, request.in_unit or options.target, &elements, &start, &stop)
     if not request.refusal.size:
         if options.target:
             _store(request, options.target, _made_list(request, &options, elements.all + start, stop - start))
@@ -434,26 +483,44 @@ cdef void _run(Request request, bint may_store, bint alike) noexcept nogil:
 
 
 cdef int sort(Request request) noexcept nogil:
-    _run(request, True, False)
+    _run(request, True)
     return 0
 
 
-cdef int _sort_alike(Request request) noexcept nogil:
-    _run(request, True, True)
+cdef int sort_ro(Request request) noexcept nogil:
+    _run(request, False)
     return 0
 
 
-cdef int _sort_ro(Request request) noexcept nogil:
-    _run(request, False, False)
-    return 0
+# What these commands are: node.registry.spec
+
+_VALUES_BEHIND = {b"LIMIT": 2, b"BY": 1, b"GET": 1}
 
 
-cdef int _sort_ro_alike(Request request) noexcept nogil:
-    _run(request, False, True)
-    return 0
+def _keys(argv):
+    """The key to sort, and the last one that STORE names."""
+    found = [(1, RO | ACCESS)]
+    at = 2
+    while at < len(argv):
+        word = argv[at].upper()
+        if word == b"STORE" and at + 1 < len(argv):
+            found[1:] = [(at + 1, OW | UPDATE)]
+        at += 1 + _VALUES_BEHIND.get(word, 0)
+    return found
 
 
-run = whole(sort)
-run_alike = whole(_sort_alike)
-run_ro = whole(_sort_ro)
-run_ro_alike = whole(_sort_ro_alike)
+READ_KEYS = [key_at(1, RO | ACCESS), unknown_keys(RO | ACCESS, "The keys that patterns of BY and GET make of the elements.")]
+OF_SORT = {
+    "arity": -2, "group": "generic", "categories": ["set", "sortedset", "list", "dangerous"],
+    "complexity": "O(N log N), N: elements; O(N) if they are left in their order",
+}
+
+compiled(
+    whole(sort), b"SORT", "Returns the elements of a list, set or sorted set in order, or stores them.",
+    since="1.0.0", flags=WRITE | DENYOOM, find_keys=_keys,
+    keys=[*READ_KEYS, unknown_keys(OW | UPDATE, "The key behind STORE, which may stand anywhere among the options.")], **OF_SORT,
+)
+compiled(
+    whole(sort_ro), b"SORT_RO", "Returns the elements of a list, set or sorted set in order.",
+    since="7.0.0", flags=READONLY, keys=READ_KEYS, **OF_SORT,
+)

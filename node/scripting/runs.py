@@ -109,7 +109,7 @@ class ScriptDeps:
     propagate_only_to: Callable[[int], None]  # says who is told from here on
     forbidden: Callable[[Session, Command, list[bytes]], bytes | None]  # why the user may not, which is noted
     may_run: Callable[[Session, Command, list[bytes]], bool]  # whether the session's user may
-    calls: Calls | None  # runs what is compiled of the commands that scripts call
+    calls: Calls  # runs what is compiled of the commands that scripts call
     is_full: Callable[[], bool]  # asked while Guard.MEMORY is held: whether there is no memory, really
 
 
@@ -141,11 +141,6 @@ class Runs:
         if self._current is None and self.calls is not None:
             self.calls.involve()
         return self._current
-
-    @property
-    def in_script(self) -> bool:
-        """Whether a script runs, and who asks is a command that it has called."""
-        return self.current is not None
 
     # Beginning and end
 
@@ -267,7 +262,7 @@ class Runs:
         if run.end is not None or now_s < run.next_look_s:
             return run.end
         if now_s > run.next_peers_s:
-            self._let_others()
+            self._leave_plane()
             self.deps.hear_peers()
             run.next_peers_s = now_s + _PEERS_LOOK_S
         run.next_look_s = now_s + _LOOK_S
@@ -282,7 +277,7 @@ class Runs:
                 f"killing the script using the {self._kill(run)} command. Script name is: "
                 f"{run.name.decode('utf-8', 'backslashreplace')}."
             )
-        self._let_others()
+        self._leave_plane()
         self.deps.serve_others(run.session)
         if self.deps.is_ending():
             run.end = _ENDED
@@ -290,8 +285,8 @@ class Runs:
             run.end = run.end or _LEFT
         return run.end
 
-    def _let_others(self) -> None:
-        """Others are about to be heard."""
+    def _leave_plane(self) -> None:
+        """Others are about to be heard, or the session changes."""
         if self.calls is not None:
             self.calls.leave()
 
@@ -412,6 +407,7 @@ class Runs:
 
     def set_resp(self, version: int) -> None:
         assert self.current is not None
+        self._leave_plane()
         self.current.session.call.reply = RESP3 if version == 3 else RESP2
 
     # Others

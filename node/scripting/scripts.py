@@ -92,7 +92,7 @@ class Scripts:
         del self.by_text[script.text]
         self._passing.pop(script.name, None)
         self.text_bytes -= len(script.text)
-        if script.interpreter is not None:
+        if script.interpreter is not None and not script.interpreter.broken:
             script.interpreter.forget(script.name)
 
     def used(self, script: Script) -> None:

@@ -24,7 +24,7 @@ from node.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
 from node.registry.args import NOT_INTEGER, integer
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.resp.encode import RESP2, RESP3, error
+from node.resp.encode import RESP3, error
 from node.scripting.interpreter import Interpreter, Reply, ScriptMemoryError
 from node.scripting.libraries import Function, FunctionLibraries, Library
 from node.scripting.runs import Run, Runs, ScriptDeps
@@ -58,16 +58,12 @@ class Scripting:
 
     def connect(self, deps: ScriptDeps) -> None:
         self.runs.connect(deps)
-        if deps.calls is not None:
-            deps.calls.connect(self.runs, self, self._refused, COLLECT_BYTES, Script, Interpreter)
+        deps.calls.connect(self.runs, self, self._refused, COLLECT_BYTES, Script, Interpreter)
 
     def _new_interpreter(self) -> Interpreter:
+        """Raises CommandError."""
         return Interpreter(
-            self.runs,
-            sha1hex,
-            _write_double,
-            lambda flags: parse_flags(flags) is not None,
-            self.runs.calls,
+            self.runs, self.runs.deps.calls, sha1hex, lambda flags: parse_flags(flags) is not None
         )
 
     @property
@@ -417,10 +413,6 @@ def _texts_of(payload: bytes) -> list[bytes]:
         except RdbError:
             raise CommandError(b"ERR failed loading the given functions payload") from None
     return texts
-
-
-def _write_double(value: float, for_resp3: bool) -> bytes:
-    return (RESP3 if for_resp3 else RESP2).double(float(value))
 
 
 def _text(name: bytes) -> str:

@@ -13,7 +13,7 @@ from node.clients.tracking import Tracking
 from node.clients.transactions import Transactions
 from node.compiled import (
     io_threads,
-    keys,
+    pings,
     places,
     plane,
     pubsub,
@@ -25,7 +25,7 @@ from node.compiled import (
 )
 from node.config.config import Config
 from node.config.table import EVENTS_PER_IO_THREAD, IO_THREADS
-from node.keyspace.changes import Changes, EncodedSink, EventClass, Sink
+from node.keyspace.changes import Changes, EncodedSink, Sink
 from node.keyspace.database import Database
 from node.observe.access import Accesses
 from node.observe.closer_look import CloserLook
@@ -97,15 +97,15 @@ def make_plane(
         for _ in range(2)
     )
     for each in (made, within):
-        keys.install(each, EventClass.GENERIC)
+        pings.install(each)
         each.follow_tracking(tracking.invalidation, tracking.noticed)
+        if subscriptions is not None:
+            pubsub.install(each, subscriptions, *subscriptions.audiences(), TURN_MESSAGES, Session, RESP3)
     scripts.install(made, within)
     transactions.install(made, units, open_transactions, Session)
     sessions.install(made, Session)
     telling.install(made, info)
     waiting.install(made, blocking)
-    if subscriptions is not None:
-        pubsub.install(made, subscriptions, *subscriptions.audiences(), TURN_MESSAGES, Session, RESP3)
     return made
 
 

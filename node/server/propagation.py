@@ -146,6 +146,12 @@ class After:
             for db_index, words in commands:
                 sink(db_index, words)
 
+    def notice_in_unit(self, log: list[Change], notified: Watcher | None) -> None:
+        """Shows watchers changes that the data plane propagates itself, but for one that it has notified."""
+        for watcher in self.watchers.copy():
+            if watcher is not notified:
+                watcher(log)
+
     def _watch(self) -> None:
         for watcher in self.watchers.copy():  # one that has nothing left to watch leaves them
             watcher(self.changes.log)

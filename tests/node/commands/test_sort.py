@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from node.app.node import Node
+from node.base.errors import CommandError
 from node.config.config import Config
-from node.config.table import CLUSTER_ENABLED, DIR
+from node.config.table import CLUSTER_DATABASES, CLUSTER_ENABLED, DIR
 from node.keyspace.changes import EventClass
 
 GENERIC, LIST = EventClass.GENERIC, EventClass.LIST
@@ -95,26 +96,41 @@ def test_patterns_reach_no_expired_key(client, advance):
     assert client.call("EXISTS", "w_1") == 0
 
 
-def test_patterns_are_refused_in_a_cluster(client, tmp_path):
-    """The keys that a pattern reaches may be anywhere; a BY that reaches none is allowed."""
+@pytest.mark.parametrize("databases", [1, 4])
+def test_in_a_cluster_patterns_need_the_hash_tag_of_the_key(client, tmp_path, databases):
+    """What is refused and what is not is as Redis 8.8 and Valkey 9.1 have it."""
     config = Config()
     config.store(CLUSTER_ENABLED, True)
+    config.store(CLUSTER_DATABASES, databases)
     config.store(DIR, str(tmp_path))
     node = Node(config)
-    table, call = node.table, type(client)(node).session.call
+    call = type(client)(node).session.call
 
-    def run(*words: bytes) -> str:
-        command = table.lookup(words[0])
-        assert command is not None
-        with pytest.raises(Exception, match="SORT") as caught:
-            command.run(call, list(words))
-        return str(caught.value)
+    def run(request: str) -> bytes:
+        words = request.encode().split()
+        return node.table.lookup(words[0]).run(call, words)
 
-    assert run(b"SORT", b"l", b"BY", b"w_*") == "ERR BY option of SORT denied in Cluster mode."
-    assert run(b"SORT_RO", b"l", b"GET", b"#") == "ERR GET option of SORT denied in Cluster mode."
-    sort = table.lookup(b"SORT")
-    assert sort is not None
-    assert sort.run(call, [b"SORT", b"l", b"BY", b"nosort"]) == b"*0\r\n"
+    run("RPUSH {a}l 1 2")
+    run("MSET {a}w1 9 {a}w2 5")
+    assert run("SORT {a}l BY {a}w* GET # GET {a}w*") == b"*4\r\n$1\r\n2\r\n$1\r\n5\r\n$1\r\n1\r\n$1\r\n9\r\n"
+    for allowed in ("BY nosort", "GET {a}*->f", "GET a", "GET x{a}["):
+        assert run(f"SORT_RO {{a}}l {allowed}").startswith(b"*2")
+    for refused in (
+        "BY w*",
+        "BY {b}*",
+        "GET b",
+        "GET *{a}",
+        "GET {a*}",
+        "GET {}{a}*",
+        "GET ?{a}",
+        "GET \\{a}*",
+    ):
+        with pytest.raises(CommandError) as caught:
+            run(f"SORT {{a}}l {refused}")
+        assert str(caught.value) == (
+            f"ERR {refused.split()[0]} option of SORT denied in Cluster mode when keys formed by the pattern "
+            "may be in different slots."
+        )
 
 
 def test_sorting_a_long_list(client):

@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from lupa import lua51
 
 from gossip.slots import key_slot
+from node.compiled.lua import api
 from node.resp.encode import RESP2, RESP3, command
 from node.scripting.runs import Runs
 from node.server.connection import Connection
@@ -23,6 +25,7 @@ _CALLS = [
     ["ZADD", "K", 1.25, "V"], ["ZRANGE", "K", 0, -1, "WITHSCORES"], ["ZSCORE", "K", "V"], ["ZPOPMIN", "K"],
     ["XADD", "K", "1-*", "f", "V"], ["XRANGE", "K", "-", "+"], ["XLEN", "K"], ["PING"], ["EXPIRE", "K", 100],
     ["PUBLISH", "c", "V"], ["TYPE", "K"], ["GET"], ["NONE"], ["SUBSCRIBE", "c"], ["SELECT", 0],
+    ["SORT", "K", "BY", "K*", "STORE", "K"], ["ECHO", "V"],
     ["BITOP", "AND", "K", "K", "K"], ["EXISTS", "K", "K"], ["RENAME", "K", "K"], ["GETBIT", "K", -0.0],
 ]  # fmt: skip
 _VALUES = ["'x'", "'12'", "7", "-3", "2^53", "0.1", "''", f"'{'y' * 50}'", f"'{'y' * 300}'"]
@@ -97,8 +100,8 @@ def test_an_ordinary_call_goes_without_python(
     assert peer.exchange([command([b"AUTH", b"app", b"x"])]) == b"+OK\r\n"
     monkeypatch.setattr(Connection, "serve", lambda *_: pytest.fail("Python was asked"))
     monkeypatch.setattr(Runs, "current", property(lambda _: pytest.fail("Python was asked")))
-    for words in ([b"EVAL", text], [b"EVALSHA", name]):
-        assert peer.exchange([command([*words, b"1", b"k"])]) == b"*2\r\n:2\r\n$1\r\n2\r\n"
+    for words in ([b"EVAL", text, b"1", b"k"], [b"EVALSHA", name, b"14", *[b"k"] * 14]):
+        assert peer.exchange([command(words)]) == b"*2\r\n:2\r\n$1\r\n2\r\n"
 
 
 _LIBRARY = b"""#!lua name=lib
@@ -161,16 +164,16 @@ def test_a_state_of_lua_that_ran_out_of_memory_is_replaced(new_peer: Any) -> Non
         assert peer.exchange(small[::-1]) == b":1\r\n:0\r\n"
 
 
-def test_lupa_does_it_all_where_its_lua_has_no_way_in(new_peer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.compiled.lua.find", lambda _path: False)
+def test_a_lupa_that_hides_luas_functions_is_named(new_peer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert api.find(lua51.__file__.encode()) == "", "this version of lupa hides it"
+    monkeypatch.setattr(api, "find", lambda _path: "lua_gettop")
     peer = new_peer(True)
-    sent = command([b"EVAL", b"return redis.call('INCR', KEYS[1])", b"1", b"k"])
-    assert peer.exchange([sent * 3]) == b":1\r\n:2\r\n:3\r\n"
-    assert peer.node.scripting._for_scripts.bridge is None
+    assert b"lupa does not export lua_gettop" in peer.exchange([command([b"EVAL", b"return 1", b"0"])])
+    assert peer.exchange([command([b"PING"])]) == b"+PONG\r\n"
 
 
 def test_a_watching_client_hears_of_what_a_script_changed(new_peer: Any) -> None:
-    """While somebody waits for a key, or watches one, changes of scripts are looked at one by one."""
+    """The script is known the second time, and runs without Python."""
     peer, replies = new_peer(True), []
     sent = command([b"EVAL", b"redis.call('SET', KEYS[1], 1) return redis.call('INCR', KEYS[1])", b"1", b"k"])
     replies.append(peer.exchange([sent, command([b"WATCH", b"k"]), sent]))

@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from node.resp.encode import command
+from node.server.dispatcher import Dispatcher
 
 
 class Crowd:
@@ -148,3 +149,36 @@ def test_readers_of_a_stream_and_of_a_group_get_the_entry(crowd):
     crowd.send("boss", "XADD x 1-1 f v")
     entry = b"*1\r\n*2\r\n$1\r\nx\r\n*1\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"
     assert [crowd.got(name) for name in ("one", "two", "three")] == [entry, entry, b""]
+
+
+UNITS = {
+    "transaction": ["MULTI", "RPUSH q a", "RPUSH q b", "PUBLISH c x", "LPOP q", "SET w 1", "EXEC"],
+    "script": [
+        "EVAL redis.call('RPUSH','q','a','b');redis.call('PUBLISH','c',redis.call('TIME')[1]);"
+        "redis.call('LPOP','q');redis.call('SET','w',1) 0"
+    ],
+}
+
+
+@pytest.mark.parametrize("unit", UNITS)
+def test_who_waits_is_served_when_a_unit_has_ended_and_who_watches_is_touched(crowd, unit):
+    for _ in range(2):  # the second time the script is known
+        crowd.send("one", "BLPOP q 0")
+        crowd.send("two", "WATCH w")
+        crowd.send("boss", *UNITS[unit])
+        assert crowd.got("one") == POPPED % b"b"
+        crowd.send("two", "MULTI", "GET w", "EXEC")
+        assert crowd.got("two").endswith(b"+QUEUED\r\n*-1\r\n")
+
+
+@pytest.mark.parametrize("unit", UNITS)
+def test_units_need_no_python_because_somebody_waits_or_watches(new_peer, monkeypatch, unit):
+    crowd = Crowd(new_peer(True), ["one", "two", "boss"], True)
+    crowd.send("boss", *UNITS[unit], "DEL q")
+    crowd.send("one", "BLPOP q 0")
+    crowd.send("two", "WATCH w")
+    monkeypatch.setattr(Dispatcher, "begin_unit", lambda *_: pytest.fail("Python was asked"))
+    crowd.send("boss", *UNITS[unit])
+    assert crowd.got("one") == POPPED % b"b"
+    assert crowd.session("two").watch.touched
+    crowd.close()

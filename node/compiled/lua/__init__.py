@@ -1,0 +1,1 @@
+"""What scripts run in, written against the C interface of Lua: see node/scripting/README.md."""

@@ -1,0 +1,63 @@
+"""The memory of a state of Lua: the C library's, with a limit.
+
+A script makes tables and strings that are garbage when it ends, and Lua frees hundreds of them at a time. Small blocks are kept by
+their size, which Lua tells, for the scripts that follow: that takes a tenth off a short one.
+"""
+
+from libc.stdlib cimport free, realloc
+
+cdef enum:
+    SMALL_BYTES = 160
+    SPARE_BYTES_MAX = 1 << 18
+
+
+cdef struct Heap:  # from the C library, too: it is freed with the last block of its state
+    size_t used_bytes
+    size_t limit_bytes  # 0: none
+    size_t spare_bytes
+    void* spare[SMALL_BYTES + 1]  # by size: the first block, which begins with the address of the next
+
+
+cdef inline void* reallocate(void* owner, void* block, size_t size, size_t new_size) noexcept nogil:
+    """What lua_setallocf takes."""
+    cdef Heap* heap = <Heap*> owner
+    if not new_size:
+        if block != NULL:
+            _release(heap, block, size)
+        return NULL
+    if new_size > size and heap.limit_bytes and new_size - size > heap.limit_bytes - min(heap.used_bytes, heap.limit_bytes):
+        return NULL
+    if block == NULL and new_size <= SMALL_BYTES and heap.spare[new_size] != NULL:
+        block = heap.spare[new_size]
+        heap.spare[new_size] = (<void**> block)[0]
+        heap.spare_bytes -= new_size
+    else:
+        block = realloc(block, new_size)
+    if block != NULL:
+        heap.used_bytes += new_size - size
+    return block
+
+
+cdef inline void _release(Heap* heap, void* block, size_t size) noexcept nogil:
+    heap.used_bytes -= size
+    if not heap.used_bytes:
+        free(block)
+        free_spare(heap)
+        free(heap)
+    elif sizeof(void*) <= size <= SMALL_BYTES and heap.spare_bytes < SPARE_BYTES_MAX:
+        (<void**> block)[0] = heap.spare[size]
+        heap.spare[size] = block
+        heap.spare_bytes += size
+    else:
+        free(block)
+
+
+cdef inline void free_spare(Heap* heap) noexcept nogil:
+    cdef void* block
+    cdef size_t size
+    for size in range(SMALL_BYTES + 1):
+        while heap.spare[size] != NULL:
+            block = heap.spare[size]
+            heap.spare[size] = (<void**> block)[0]
+            free(block)
+    heap.spare_bytes = 0

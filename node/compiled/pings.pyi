@@ -1,0 +1,3 @@
+from node.compiled.plane import Plane
+
+def install(plane: Plane) -> None: ...
