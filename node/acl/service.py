@@ -106,6 +106,7 @@ class Acl:
         self._clock = clock
         self._clients = clients
         self.users = {DEFAULT: default_user()}
+        self.on_change: list[Callable[[], None]] = []  # of users, or of what their rules mean
         self._node_user = default_user()  # replaced when the first node logs in
         self.node_secrets: Callable[[], set[bytes]] | None = (
             None  # of the cluster's nodes; None: there is none
@@ -128,6 +129,11 @@ class Acl:
                     again[selector.commands] = self.rules.commands_again(selector.commands)
                 selector.commands = again[selector.commands]
             user.forget_rights()
+        self._changed()
+
+    def _changed(self) -> None:
+        for hear in self.on_change:
+            hear()
 
     def categories(self) -> list[str]:
         """Those that rules may name, without the @."""
@@ -153,6 +159,7 @@ class Acl:
             self._take_line(name, line)
         if shown:
             self.users = self._read_file()
+        self._changed()
 
     def _weight(self, line: Line) -> int:
         """Of several lines for one user the heaviest counts: CONFIG REWRITE writes what a file or the command
@@ -325,6 +332,7 @@ class Acl:
                     b"ERR Error in ACL SETUSER modifier '%b': %b" % (rule, str(refused).encode())
                 ) from None
         self.users[name] = user
+        self._changed()
         if before is not None:
             self._user_changed(before, user, caller)
 
@@ -350,6 +358,7 @@ class Acl:
         except AclFileError as wrong:
             raise CommandError(b"ERR " + str(wrong).encode()) from None
         before, self.users = self.users, users
+        self._changed()
         for name, old in before.items():
             if old.logins and name in users:
                 users[name].logins = old.logins
@@ -382,6 +391,7 @@ class Acl:
         default = self.users[DEFAULT]
         default.no_password = not password
         default.passwords = [password_hash(password)] if password else []
+        self._changed()
 
     def _config_lines(self) -> Iterable[bytes]:
         """What CONFIG REWRITE writes; nothing when a file has the users."""

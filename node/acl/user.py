@@ -40,6 +40,7 @@ class User:
     """
 
     __slots__ = (
+        "_is_restricted",
         "_rights",
         "enabled",
         "logins",
@@ -59,6 +60,7 @@ class User:
         self.logins: dict[bytes, Login] = {}
         self.selectors = [Selector()]
         self._rights: Rights | None = None
+        self._is_restricted: bool | None = None
 
     def copy(self) -> User:
         other = User(self.name)
@@ -76,6 +78,7 @@ class User:
 
     def forget_rights(self) -> None:
         """To be called when there are other commands, or rules have another meaning."""
+        self._is_restricted = None
         if self._rights is not None:
             self._rights.forget()
 
@@ -85,8 +88,10 @@ class User:
 
     @property
     def is_restricted(self) -> bool:
-        """Whether requests must be looked at at all."""
-        return not any(selector.allows_all for selector in self.selectors)
+        """Whether requests must be looked at at all; kept from the first session of this user on."""
+        if self._is_restricted is None:
+            self._is_restricted = not any(selector.allows_all for selector in self.selectors)
+        return self._is_restricted
 
     def _allowance(self, command: Command) -> bool | Patterns:
         """What `Rights` keeps of a command: whether this user may run it in any way, or where, and with which

@@ -411,6 +411,7 @@ class Parts:
             self.clock,
             self.stats,
             self.reactor,
+            self.plane,
             self.clients,
             self.dispatcher,
             self.closer_look,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from node.acl.service import Acl
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
@@ -14,7 +16,7 @@ from node.observe.identity import Identity
 from node.observe.monitor import Monitors
 from node.registry.args import SYNTAX, int32, integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, command
-from node.resp.encode import OK, PONG, RESP2, RESP3, array, bulk, simple
+from node.resp.encode import OK, PONG, RESP2, RESP3, Encoder, array, bulk, simple
 from node.resp.encode import integer as number
 from node.session.call import Call
 from node.session.session import ReplyMode, Session
@@ -173,18 +175,25 @@ def _hello_options(argv: list[bytes]) -> tuple[tuple[bytes, bytes] | None, bytes
 
 
 def _greeting(identity: Identity, modules: Modules, session: Session) -> bytes:
-    call = session.call
+    encoder = session.call.reply
+    before, behind = _around_id(encoder, identity.mode, identity.mode != "sentinel" and identity.is_replica())
+    return b"%b%d%b%b" % (before, session.id, behind, modules.listing(encoder))
+
+
+@cache
+def _around_id(encoder: Encoder, mode: str, is_replica: bool) -> list[bytes]:
+    """The greeting before the session's number, and from there to the list of modules."""
     fields = [
         (bulk(b"server"), bulk(b"redis")),
         (bulk(b"version"), bulk(REDIS_VERSION.encode())),
-        (bulk(b"proto"), number(call.reply.version)),
-        (bulk(b"id"), number(session.id)),
-        (bulk(b"mode"), bulk(identity.mode.encode())),
+        (bulk(b"proto"), number(encoder.version)),
+        (bulk(b"id"), b":?\r\n"),
+        (bulk(b"mode"), bulk(mode.encode())),
     ]
-    if identity.mode != "sentinel":
-        fields.append((bulk(b"role"), bulk(b"replica" if identity.is_replica() else b"master")))
-    fields.append((bulk(b"modules"), modules.listing(call.reply)))
-    return call.reply.map(fields)
+    if mode != "sentinel":
+        fields.append((bulk(b"role"), bulk(b"replica" if is_replica else b"master")))
+    fields.append((bulk(b"modules"), b""))
+    return encoder.map(fields).split(b"?")
 
 
 def check_attribute(value: bytes, refusal: bytes) -> None:

@@ -1,9 +1,44 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Taking a new connection from a listening socket, with its addresses as clients are shown them."""
+"""Connections come and go.
 
+Applications in PHP and on serverless platforms connect for each of their requests. Python takes longer to make a connection, a
+session and what belongs to them than the kernel takes for the socket. So it makes them once, as a model, and the `Entrance` copies
+that. What is not ordinary is Python's: TLS, a client that is refused, and the end of one for which Python has run a command.
+"""
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.object cimport Py_TYPE, PyObject, PyTypeObject
+from cpython.ref cimport Py_XINCREF
 from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
-from libc.string cimport strerror
+from libc.stdint cimport uint32_t
+from libc.string cimport strerror, strlen
+from posix.unistd cimport close
 
+from node.compiled.attributes cimport add, place_of, read, write
+from node.compiled.places cimport READING, Py_None, at, fd_of, is_steady, is_true
+from node.compiled.plane cimport Plane
+from node.engine.numbers cimport write_integer
+
+from collections import deque
+
+cdef extern from "Python.h":
+    object allocated "PyType_GenericAlloc"(PyTypeObject* kind, Py_ssize_t items)
+
+cdef extern from "<sys/epoll.h>" nogil:
+    ctypedef union epoll_data_t:
+        int fd
+    struct epoll_event:
+        uint32_t events
+        epoll_data_t data
+    int epoll_ctl(int epoll, int operation, int fd, epoll_event* event)
+    int EPOLL_CTL_ADD, EPOLL_CTL_DEL
+
+cdef extern from "<poll.h>" nogil:
+    struct pollfd:
+        int fd
+        short events
+    int poll(pollfd* polled, unsigned long count, int timeout_ms)
+    short POLLIN
 
 cdef extern from "<sys/socket.h>" nogil:
     """
@@ -40,29 +75,167 @@ cdef enum:
     TEXT_BYTES = 64
 
 
-cdef str _written(sockaddr_storage* address):
-    """`127.0.0.1:6379`, `[::1]:6379`; empty for a unix socket."""
+cdef struct Places:  # beside those of places.pxd
+    Py_ssize_t parser, socket
+    Py_ssize_t address, local_address, created, is_plain, closing
+    Py_ssize_t session, databases
+    Py_ssize_t received
+
+cdef Places own
+cdef object _deque = deque
+
+
+cdef bytes _written(const sockaddr_storage* address):
+    """`127.0.0.1:6379`, `[::1]:6379`; None for a unix socket."""
     cdef char[TEXT_BYTES] text
+    cdef const unsigned char* parts = <const unsigned char*> &(<sockaddr_in*> address).sin_addr
+    cdef int part, size = 0
     if address.ss_family == AF_INET:
-        inet_ntop(AF_INET, &(<sockaddr_in*> address).sin_addr, text, TEXT_BYTES)
-        return f"{text.decode()}:{ntohs((<sockaddr_in*> address).sin_port)}"
-    if address.ss_family == AF_INET6:
-        inet_ntop(AF_INET6, &(<sockaddr_in6*> address).sin6_addr, text, TEXT_BYTES)
-        return f"[{text.decode()}]:{ntohs((<sockaddr_in6*> address).sin6_port)}"
-    return ""
+        for part in range(4):
+            size += write_integer(&text[size], parts[part]) + 1
+            text[size - 1] = c"." if part < 3 else c":"
+    elif address.ss_family == AF_INET6:
+        text[0] = c"["
+        size = 1 + strlen(inet_ntop(AF_INET6, &(<sockaddr_in6*> address).sin6_addr, &text[1], TEXT_BYTES - 1)) + 2
+        text[size - 2], text[size - 1] = c"]", c":"
+    else:
+        return None
+    size += write_integer(&text[size], ntohs((<sockaddr_in*> address).sin_port))  # at the same place in both
+    return PyBytes_FromStringAndSize(text, size)
 
 
-def accept(int listener) -> tuple[int, str, str] | None:
-    """Descriptor (which does not block), the peer's address and our own; None when nobody waits. Raises OSError."""
+def accept(int listener, bytes local_address, int most, Entrance entrance, other not None) -> None:
+    """Takes up to `most` connections. Those that no entrance admits go to `other`, with their descriptor (which does not block),
+    the peer's address and our own. That is `local_address`, unless the listener has several. Raises OSError.
+    """
     cdef sockaddr_storage address
-    cdef socklen_t size = sizeof(address)
-    cdef str peer
-    cdef int fd = accept4(listener, <sockaddr*> &address, &size, SOCK_NONBLOCK | SOCK_CLOEXEC)
-    if fd < 0:
-        if errno == EAGAIN or errno == ECONNABORTED or errno == EINTR:
-            return None
-        raise OSError(errno, strerror(errno).decode())
-    peer = _written(&address)
-    size = sizeof(address)
-    getsockname(fd, <sockaddr*> &address, &size)
-    return fd, peer, _written(&address)
+    cdef socklen_t size
+    cdef bytes peer, local = local_address
+    cdef int fd, taken
+    cdef pollfd polled
+    polled.fd, polled.events = listener, POLLIN
+    for taken in range(most):
+        if taken and poll(&polled, 1, 0) <= 0:
+            return  # an accept that finds nobody costs ten times as much: it makes a socket first
+        size = sizeof(address)
+        fd = accept4(listener, <sockaddr*> &address, &size, SOCK_NONBLOCK | SOCK_CLOEXEC)
+        if fd < 0:
+            if errno == EAGAIN or errno == ECONNABORTED or errno == EINTR:
+                return
+            raise OSError(errno, strerror(errno).decode())
+        peer = _written(&address) or local_address
+        if local_address is None:
+            size = sizeof(address)
+            getsockname(fd, <sockaddr*> &address, &size)
+            local = _written(&address)
+        if entrance is None or not entrance.admit(fd, peer, local):
+            other(fd, peer, local)
+
+
+cdef object _copy(object model):
+    """Of an object that has nothing but `__slots__`. Empty containers are made anew; all else is shared."""
+    cdef object made = allocated(Py_TYPE(model), 0)
+    cdef PyObject* value
+    cdef PyObject* kind
+    cdef Py_ssize_t place
+    for place in range(<Py_ssize_t> sizeof(PyObject), Py_TYPE(model).tp_basicsize, <Py_ssize_t> sizeof(PyObject*)):
+        value = read(model, place)
+        kind = NULL if value == NULL else <PyObject*> value.ob_type
+        if kind == <PyObject*> list and not <list> value:
+            write(made, place, [])
+        elif (kind == <PyObject*> _deque or kind == <PyObject*> bytearray) and not <object> value:
+            write(made, place, (<object> kind)())
+        else:
+            Py_XINCREF(value)
+            (<PyObject**> (<char*> <PyObject*> made + place))[0] = value
+    return made
+
+
+cdef class Entrance:
+    """One per node."""
+
+    def __init__(self, Plane plane not None, int epoll, dict sources not None, clients, make_model, gone):
+        """`epoll` and `sources` are the reactor's. `make_model` gives what `_model`, `_most` and `_is_admitted` are; `gone` is the
+        transport of a session that has ended.
+        """
+        self._epoll, self._sources, self._make_model, self._gone = epoll, sources, make_model, gone
+        self._sessions, self._next_ids = clients.sessions, clients.next_ids
+        self._clock, self._stats = plane._now, plane._stats
+        plane.entrance = self
+
+    def forget(self):
+        """To be called when a new connection would be another than before."""
+        self._is_known = False
+
+    cdef bint _has_model(self) except -1:
+        if not self._is_known:
+            self._model, self._most, self._is_admitted = self._make_model()
+            self._is_known = True
+        return self._model is not None
+
+    cdef bint admit(self, int fd, bytes address, bytes local_address) except -1:
+        """Makes a served connection of a descriptor; False when that is Python's."""
+        cdef object connection, session, call, number, now_ms
+        cdef epoll_event event
+        if not self._has_model() or len(self._sessions) >= self._most:
+            return False
+        if self._is_admitted is not None and not address.startswith(b"127.") and not self._is_admitted(address):
+            return False
+        event.events, event.data.fd = READING, fd
+        if epoll_ctl(self._epoll, EPOLL_CTL_ADD, fd, &event):
+            return False
+        connection = _copy(self._model)
+        session = _copy(<object> read(connection, at.connection_session))
+        call = _copy(<object> read(session, at.session_call))
+        number, now_ms = next(self._next_ids), self._clock.now_ms
+        write(connection, at.connection_fd, fd)
+        write(connection, at.connection_session, session)
+        write(connection, own.parser, _copy(<object> read(connection, own.parser)))
+        write(session, at.session_id, number)
+        write(session, at.session_call, call)
+        write(session, at.session_transport, connection)
+        write(session, own.address, address)
+        write(session, own.local_address, local_address)
+        write(session, own.created, now_ms)
+        write(session, at.session_seen, now_ms)
+        write(call, own.session, session)
+        write(call, at.call_db, (<list> read(call, own.databases))[0])
+        write(call, at.call_now, now_ms)
+        self._sessions[number] = session
+        self._sources[<object> read(connection, at.connection_fd)] = connection
+        add(self._stats, own.received, 1)
+        return True
+
+    cdef bint dismiss(self, object connection) except -1:
+        """Ends a connection whose client has closed it; False when that is Python's."""
+        cdef object session = <object> read(connection, at.connection_session)
+        cdef int fd = fd_of(connection)
+        if (
+            not self._has_model()
+            or not is_true(session, own.is_plain)
+            or is_true(session, at.session_peculiar)
+            or read(session, at.session_watch) != Py_None
+            or read(connection, own.socket) != Py_None
+            or is_true(connection, at.connection_queued)
+            or not is_steady(connection)
+        ):
+            return False
+        epoll_ctl(self._epoll, EPOLL_CTL_DEL, fd, NULL)  # a child that saves may have the socket, too
+        close(fd)
+        del self._sessions[<object> read(session, at.session_id)]
+        del self._sources[<object> read(connection, at.connection_fd)]
+        write(connection, at.connection_fd, -1)
+        write(session, own.closing, True)
+        write(session, at.session_transport, self._gone)
+        del (<object> read(session, at.session_call)).session  # so no cycle stays
+        return True
+
+
+def learn(type connection, type session, type call, type stats):
+    """To be called before the first entrance is made."""
+    own.parser, own.socket = place_of(connection, "parser"), place_of(connection, "_socket")
+    own.address, own.local_address = place_of(session, "address"), place_of(session, "local_address")
+    own.created, own.closing = place_of(session, "created_ms"), place_of(session, "closing")
+    own.is_plain = place_of(session, "is_plain")
+    own.session, own.databases = place_of(call, "session"), place_of(call, "databases")
+    own.received = place_of(stats, "connections_received")

@@ -25,7 +25,7 @@ cdef struct Places:
     Py_ssize_t connection_ssl
     Py_ssize_t session_rights
     Py_ssize_t session_call, session_peculiar, session_seen, session_total, session_last, session_watch
-    Py_ssize_t session_id, session_blocked
+    Py_ssize_t session_id, session_blocked, session_authenticated
     Py_ssize_t session_subscriptions, session_tracked, session_no_touch, session_transport
     Py_ssize_t call_db, call_reply, call_served, call_slot, call_now
     Py_ssize_t command_counts

@@ -27,6 +27,7 @@ def learn(type connection, type session, type call, type database, type command,
     at.connection_soft_since = place_of(connection, "_soft_since_ms")
     at.session_call = place_of(session, "call")
     at.session_id, at.session_blocked = place_of(session, "id"), place_of(session, "blocked")
+    at.session_authenticated = place_of(session, "authenticated")
     at.session_peculiar = place_of(session, "peculiar")
     at.session_rights = place_of(session, "rights")
     at.session_seen = place_of(session, "last_seen_ms")

@@ -123,6 +123,7 @@ cdef class Plane(Request):
     cdef object _units  # gives the dispatcher
     cdef object _open_transactions  # node.clients.transactions.Transactions
     cdef object _multi, _exec  # the commands, None where they have other names
+    cdef object entrance  # see accepting.pyx
     cdef object publisher  # see pubsub.pyx
     cdef object info  # node.observe.info.Info
     cdef Plane within  # runs what scripts call: see scripts.pyx

@@ -13,14 +13,15 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.errno cimport EAGAIN, EINTR, errno
 from libc.string cimport memcpy, strerror
 
+from node.compiled.accepting cimport Entrance
 from node.compiled.attributes cimport read, write
 from node.compiled.binding cimport bind, count_done, end_caching
 from node.compiled.gates cimport allows, may
 from node.compiled.natives cimport find, is_named
 from node.compiled.places cimport Py_None, at, is_true
 from node.compiled.plane cimport (
-    COPIES_MAX, PARTIAL_BYTES_MAX, PIECE_BYTES, READ_BYTES, REQUEST, TRANSACTION_BYTES_MAX, UNFINISHED, WORD_BYTES_MAX, Native, Plane,
-    takes,
+    COPIES_MAX, ODD, PARTIAL_BYTES_MAX, PIECE_BYTES, READ_BYTES, REQUEST, TRANSACTION_BYTES_MAX, UNFINISHED, WORD_BYTES_MAX, Native,
+    Plane, takes,
 )
 from node.compiled.propagation cimport propagate_input
 from node.compiled.reading cimport approach_requests, may_end, parse, receive_once, words_of
@@ -30,15 +31,21 @@ from node.compiled.sending cimport collect
 from node.compiled.transactions cimport begin_transaction, run_transaction, take_queued
 from node.compiled.waiting cimport begin_wait
 
+from node.registry.spec import Flag
+
 cdef enum:
     PIPELINE_BYTES = 128  # with so much input there is more than one request
     EXEC_BYTES = 14
+    LOGIN_WORDS_MAX = 7  # and bytes: within the bounds of node.resp.request for a client that has not logged in
+    LOGIN_BYTES_MAX = 4096
     LONG_BYTES = 4096  # of a word that lacks as much, more is received at once
 
     # How a request may be found beside UNFINISHED, REQUEST and ODD
     TRANSACTION = 3  # the first of a transaction whose end is still to come
     STOPPED = 4  # its client waits, or is gone: what follows is kept, or nobody's
     LATER = 5  # there is no time for it in this turn
+
+cdef object _NO_AUTH = int(Flag.NO_AUTH)
 
 
 cdef int receive(Plane plane, object connection) except -1:
@@ -57,6 +64,8 @@ cdef int receive(Plane plane, object connection) except -1:
     got = receive_once(connection, plane._buffer + held)
     if got < 0 and errno == EAGAIN and type(partial) is bytes:
         got = 0  # whole requests may be left from the last turn
+    elif got == 0 and plane._io is None and (<Entrance> plane.entrance).dismiss(connection):
+        return 0
     elif got <= 0:
         was_unsettled = plane.is_unsettled
         plane.is_unsettled = True
@@ -127,7 +136,9 @@ cdef int _serve_all(Plane plane, object connection, object session, size_t end) 
         plane._start = place
         plane.missing = 0
         found = parse(plane, &place, end)
-        if plane.missing >= LONG_BYTES and _receive_more(plane, connection, &end):
+        if found == UNFINISHED and _is_stranger(plane, session):
+            found = ODD
+        elif plane.missing >= LONG_BYTES and _receive_more(plane, connection, &end):
             place = plane._start
             continue
         if found == REQUEST and plane.count:
@@ -180,13 +191,17 @@ cdef int _keep_rest(Plane plane, object connection, bytes rest, int found) excep
 
 
 cdef int _serve_one(Plane plane, object connection, object session, size_t* place, size_t end) except -1:
-    """Serves the request at hand, behind which `place` is, or keeps it for Python. Returns REQUEST to go on, TRANSACTION, or
-    STOPPED.
+    """Serves the request at hand, behind which `place` is, or keeps it for Python. Returns REQUEST to go on, TRANSACTION, STOPPED,
+    or ODD.
     """
     cdef Native native = None
     cdef int found = PASS
     if not plane.is_guarded:
         native = _find_allowed(plane)
+    elif _is_stranger(plane, session):
+        native = _find_login(plane, place[0])
+        if native is None:
+            return ODD
     elif plane.for_python is None and take_queued(plane, session, place[0]):
         plane.done += 1
         bind(plane, session)
@@ -205,6 +220,19 @@ cdef int _serve_one(Plane plane, object connection, object session, size_t* plac
         plane.for_python = []
     plane.for_python.append(words_of(plane))
     return REQUEST
+
+
+cdef inline bint _is_stranger(Plane plane, object session) noexcept:
+    """Whether the client has yet to log in. All else that it sends is for Python's reader, which has tighter bounds for it."""
+    return plane.is_guarded and not is_true(session, at.session_authenticated)
+
+
+cdef Native _find_login(Plane plane, size_t end):
+    """The command of the request at hand if that logs in, and may run here."""
+    cdef Native native = find(plane)
+    if native is None or plane.for_python is not None or not takes(native, plane.count) or not native.command.flags & _NO_AUTH:
+        return None
+    return native if plane.count <= LOGIN_WORDS_MAX and end - plane._start <= LOGIN_BYTES_MAX else None
 
 
 cdef inline Native _find_allowed(Plane plane):

@@ -18,6 +18,7 @@ import re
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -235,11 +236,13 @@ class Modules:
         """MODULE LIST, and what HELLO tells. Vector sets are a module in Redis, by which clients know that
         there are any.
         """
+        if not self.by_name:
+            return _without_modules(encoder)
         modules = [
             _described(encoder, module.name, module.source.version, module.path, module.args)
             for module in self.by_name.values()
         ]
-        return array([*modules, _described(encoder, b"vectorset", 1, b"", [])])
+        return array([*modules, _vector_sets(encoder)])
 
     def info(self) -> Fields:
         """INFO modules, with what is a module in Redis."""
@@ -264,6 +267,15 @@ def _set(source: Source, settings: Mapping[bytes, bytes]) -> None:
         source.settings[name] = value.decode("utf-8", "surrogateescape")
     if source.settings:
         source.python.SETTINGS.update(source.settings)
+
+
+def _vector_sets(encoder: Encoder) -> bytes:
+    return _described(encoder, b"vectorset", 1, b"", [])
+
+
+@cache
+def _without_modules(encoder: Encoder) -> bytes:
+    return array([_vector_sets(encoder)])
 
 
 def _described(encoder: Encoder, name: bytes, version: int, path: bytes, args: Sequence[bytes]) -> bytes:

@@ -15,6 +15,7 @@ what it can, and calls `serve`, `hold`, `feed`, `keep_unsent` and `all_sent` for
 
 from __future__ import annotations
 
+import os
 import select
 from collections import deque
 from collections.abc import Callable
@@ -92,6 +93,7 @@ class Connection:
         "_out",
         "_queued",
         "_read_bytes",
+        "_socket",
         "_soft_since_ms",
         "_stats",
         "_unsent",
@@ -100,19 +102,18 @@ class Connection:
         "_writes",
         "careful",
         "fd",
-        "on_close",
         "parser",
         "partial",
         "session",
-        "socket",
         "ssl_handle",
     )
 
     session: Session
 
-    def __init__(self, sock: Socket, host: Host, parser: RequestParser) -> None:
-        self.socket = sock
-        self.fd = sock.fileno()
+    def __init__(self, sock: Socket | None, host: Host, parser: RequestParser) -> None:
+        """Without a socket it is the model of node.compiled.accepting, whose copies have descriptors."""
+        self._socket = sock
+        self.fd = -1 if sock is None else sock.fileno()
         self.parser = parser
         self._host = host
         self._stats = host.stats
@@ -130,10 +131,17 @@ class Connection:
         self._soft_since_ms = 0
         # An unfinished request, or a long transaction, that the compiled data plane has kept.
         self.partial: bytes | bytearray | None = None
-        self.careful = True  # the parser is in the midst of something
+        self.careful = False  # the parser is in the midst of something
         # Of a socket that speaks TLS, for the compiled data plane.
         self.ssl_handle = SslHandle(sock.ssl) if isinstance(sock, TlsSocket) else None
-        self.on_close: Callable[[], None] | None = None
+
+    @property
+    def socket(self) -> Socket:
+        """Made of the descriptor when Python first needs it."""
+        if self._socket is None:
+            self._socket = socket(fileno=self.fd)
+            self._socket.setblocking(False)
+        return self._socket
 
     # The reactor's side
 
@@ -209,11 +217,8 @@ class Connection:
         self._follow_parser()
 
     def _follow_parser(self) -> None:
-        """The compiled data plane may read on where the parser holds nothing and has no tighter bounds, and
-        send where nothing is held.
-        """
-        parser = self.parser
-        self.careful = parser.is_waiting or not parser.authenticated or bool(self._writes or self._held)
+        """The data plane may read on where the parser holds nothing, and send where nothing is held."""
+        self.careful = self.parser.is_waiting or bool(self._writes or self._held)
 
     def hold(self, data: bytes) -> None:
         """Takes what stands behind a request after which `serve` said that no more can be run now."""
@@ -224,6 +229,7 @@ class Connection:
     def serve(self, requests: list[Request]) -> bool:
         """Runs requests; False when the session waits now, or is about to end."""
         session = self.session
+        session.is_plain = False
         if len(requests) <= PORTION:
             done = self._host.serve(session, requests, self._out)
         else:
@@ -422,8 +428,11 @@ class Connection:
         if self.fd < 0:
             return
         self._host.closed(self, reason)
+        if self._socket is None:
+            os.close(self.fd)
+        else:
+            self._socket.close()
         self.fd = -1
-        self.socket.close()
         self._out.clear()
         self._writes.clear()
         self._held.clear()
@@ -431,9 +440,6 @@ class Connection:
         self._unsent_bytes = 0
         self._on_sent.clear()
         self._waiting.clear()
-        if self.on_close is not None:
-            self.on_close()
-            self.on_close = None
         self.session.end()
 
     # The session's side (Transport)
@@ -447,7 +453,7 @@ class Connection:
             self._host.has_output(self)
 
     def send_with_next(self, data: bytes) -> None:
-        if self._out or self._unsent or self._held or not isinstance(self.socket, socket):
+        if self.fd < 0 or self._out or self._unsent or self._held or not isinstance(self.socket, socket):
             self.send(data)
             return
         sent = self._send(data, MSG_MORE)
@@ -507,7 +513,6 @@ class Connection:
 
     def trust(self) -> None:
         self.parser.authenticated = True
-        self._follow_parser()
 
     def when_sent(self, callback: Callable[[], None]) -> None:
         if self._out or self._unsent or self._held:

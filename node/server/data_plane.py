@@ -12,6 +12,7 @@ from node.clients.pushes import Pushes
 from node.clients.tracking import Tracking
 from node.clients.transactions import Transactions
 from node.compiled import (
+    accepting,
     io_threads,
     pings,
     places,
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from node.compiled.scripts import Calls
 
 places.learn(Connection, Session, Call, Database, Command, Changes, RESP2)
+accepting.learn(Connection, Session, Call, Stats)
 
 
 def make_io_threads(config: Config, epoll: int) -> IoThreads | None:

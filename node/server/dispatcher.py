@@ -318,6 +318,7 @@ class Dispatcher:
 
     def begin_unit(self, session: Session) -> bool:
         assert not self._changes.log, "what was before it is applied"
+        session.is_plain = False
         denied, session.deny_blocking = session.deny_blocking, True
         self._after.begin_unit()
         return denied

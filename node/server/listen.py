@@ -12,7 +12,7 @@ import socket
 import stat
 from collections.abc import Callable
 
-from node.compiled.accepting import accept
+from node.compiled.accepting import Entrance, accept
 
 AT_MAX_CLIENTS = b"-ERR max number of clients reached\r\n"
 PROTECTED = (
@@ -131,7 +131,8 @@ def _group_id(name: str) -> int:
 
 
 class Listener:
-    """A listening socket as the reactor sees it; `accepted` takes each new connection.
+    """A listening socket as the reactor sees it; `accepted` takes each new connection that no
+    `entrance` admits.
 
     `accepts_per_turn` tells how many are taken in one turn. A descriptor is held in reserve: when the process
     has no other left, it serves to take a connection and end it, which would otherwise keep the listener
@@ -144,10 +145,12 @@ class Listener:
         accepted: Accepted,
         accepts_per_turn: Callable[[], int],
         warn: Callable[[str], None],
+        entrance: Entrance | None = None,
     ) -> None:
         self.socket = listener
         self._family = listener.family
-        self._path = f"{listener.getsockname()}:0" if self._family == socket.AF_UNIX else ""
+        self._address = _only_address(listener)
+        self._entrance = entrance
         self._accepted = accepted
         self._accepts_per_turn = accepts_per_turn
         self._warn = warn
@@ -159,22 +162,18 @@ class Listener:
 
     def readable(self) -> bool:
         """Takes new connections. Nothing else is due because of them."""
-        listener, family = self.socket.fileno(), self._family
-        for _ in range(self._accepts_per_turn()):
-            try:
-                found = accept(listener)
-            except OSError as failed:
-                if failed.errno not in _OUT_OF_DESCRIPTORS:
-                    raise
-                self._warn(f"Accepting client connection: {failed.strerror}")
-                self._turn_away()
-                return True
-            if found is None:
-                return True
-            descriptor, peer, local = found
-            client = socket.socket(family, _NOT_BLOCKING, 0, descriptor)
-            self._accepted(client, peer or self._path, local or self._path)
+        try:
+            accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._entrance, self._take)
+        except OSError as failed:
+            if failed.errno not in _OUT_OF_DESCRIPTORS:
+                raise
+            self._warn(f"Accepting client connection: {failed.strerror}")
+            self._turn_away()
         return True
+
+    def _take(self, descriptor: int, address: bytes, local_address: bytes) -> None:
+        client = socket.socket(self._family, _NOT_BLOCKING, 0, descriptor)
+        self._accepted(client, address.decode(), local_address.decode())
 
     def _turn_away(self) -> None:
         os.close(self._reserve)
@@ -189,6 +188,16 @@ class Listener:
 
     def hung_up(self) -> None:
         raise AssertionError("a listening socket never hangs up")
+
+
+def _only_address(listener: socket.socket) -> bytes | None:
+    """That of all its connections, as clients are shown it; None when it listens on every interface."""
+    if listener.family == socket.AF_UNIX:
+        return f"{listener.getsockname()}:0".encode()
+    host, port, *_ = listener.getsockname()
+    if host in ("0.0.0.0", "::"):
+        return None
+    return (f"[{host}]:{port}" if ":" in host else f"{host}:{port}").encode()
 
 
 def set_tcp_options(listener: socket.socket, keepalive_s: int) -> None:

@@ -67,7 +67,7 @@ class Reactor:
         self._turns: Turns | None = None
         self._idleness = Idleness()
         self._epoll = select.epoll()
-        self._sources: dict[int, Source] = {}
+        self.sources: dict[int, Source] = {}
         self.with_output: list[Connection] = []  # always the same list: the data plane adds to it
         self._pushed: deque[Connection] = deque()
         self._alarm = -1
@@ -80,7 +80,7 @@ class Reactor:
         self.before_flush: list[Callable[[], None]] = []
 
     def add(self, fd: int, source: Source) -> None:
-        self._sources[fd] = source
+        self.sources[fd] = source
         self._epoll.register(fd, select.EPOLLIN)
 
     def fileno(self) -> int:
@@ -92,12 +92,12 @@ class Reactor:
             return
         unsent, begun_bytes = self.io_threads.leave(fd, mask, self._clock.now_ms)
         if unsent:
-            connection = self._sources[fd]
+            connection = self.sources[fd]
             assert isinstance(connection, Connection)
             connection.keep_unsent(unsent, 0, begun_bytes)
 
     def remove(self, fd: int) -> None:
-        del self._sources[fd]
+        del self.sources[fd]
         if self.io_threads is None or not self.io_threads.has(fd):
             self._epoll.unregister(fd)
         else:
@@ -155,7 +155,7 @@ class Reactor:
             turns = self._turns = Turns(
                 self.sockets,
                 self._epoll.fileno(),
-                self._sources,
+                self.sources,
                 self._clock,
                 self.before_turn,
                 self._begin_turn,
@@ -166,7 +166,7 @@ class Reactor:
         self._in_turn = True
         idle = self._idleness
         while not self._late and (late := turns.run(idle.descriptor, idle.seconds())) is not None:
-            self._late = [(fd, self._sources.get(fd), mask) for fd, mask in late]
+            self._late = [(fd, self.sources.get(fd), mask) for fd, mask in late]
             self.settle()
             turns.settled()
         self._in_turn = False
@@ -187,8 +187,8 @@ class Reactor:
         began_s = time.monotonic()
         self._in_turn = True
         self._begin_turn()
-        late = self.sockets.serve(events, self._sources, self._serve, end_s)
-        self._late = [(fd, self._sources.get(fd), mask) for fd, mask in late]
+        late = self.sockets.serve(events, self.sources, self._serve, end_s)
+        self._late = [(fd, self.sources.get(fd), mask) for fd, mask in late]
         self.settle()
         self._in_turn = False
         self.sockets.count_turn(began_s)
@@ -199,7 +199,7 @@ class Reactor:
         running: it is neither read nor written.
         """
         self._clock.update()
-        sources = self._sources
+        sources = self.sources
         for fd, mask in self._epoll.poll(0, MAX_EVENTS):
             source = sources.get(fd)
             if source is None or fd == skip:
@@ -219,7 +219,7 @@ class Reactor:
             source.readable()
         elif mask & _GONE:
             source.hung_up()
-        if mask & select.EPOLLOUT and fd in self._sources:
+        if mask & select.EPOLLOUT and fd in self.sources:
             source.writable()
 
     def _take_late(self) -> list[tuple[int, int]]:
@@ -227,7 +227,7 @@ class Reactor:
         if not late:
             return []
         self._late = []
-        sources = self._sources  # a descriptor may be another socket's by now
+        sources = self.sources  # a descriptor may be another socket's by now
         return [(fd, mask) for fd, source, mask in late if sources.get(fd) is source]
 
     def settle(self) -> None:

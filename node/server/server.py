@@ -14,6 +14,8 @@ from collections.abc import Callable
 from node.acl.service import Acl
 from node.base.clock import Clock
 from node.clients.registry import Clients
+from node.compiled.accepting import Entrance
+from node.compiled.plane import Plane
 from node.config import table as directives
 from node.config.config import Config
 from node.config.limits import replica_output_limit
@@ -37,10 +39,16 @@ from node.session.call import Call
 from node.session.client_line import client_line
 from node.session.held import HeldReplies
 from node.session.locality import is_local
-from node.session.session import Session
+from node.session.session import Gone, Session
 from node.tls.contexts import Tls
 
 LOG_PERIOD_S = 60.0
+_OF_NEW_CONNECTIONS = (
+    directives.LOGLEVEL,
+    directives.MAXCLIENTS,
+    directives.PROTECTED_MODE,
+    directives.PROTO_MAX_BULK_LEN,
+)
 
 
 class Server:
@@ -53,6 +61,7 @@ class Server:
         clock: Clock,
         stats: Stats,
         reactor: Reactor,
+        plane: Plane,
         clients: Clients,
         dispatcher: Dispatcher,
         closer_look: CloserLook,
@@ -70,10 +79,15 @@ class Server:
         self._new_call = new_call
         self._acl = acl
         self._tls = tls
+        entrance = self._entrance = Entrance(
+            plane, reactor.fileno(), reactor.sources, clients, self._model, Gone()
+        )
+        config.on_change_of(_OF_NEW_CONNECTIONS, entrance.forget)
+        acl.on_change.append(entrance.forget)
         per_turn = directives.MAX_NEW_CONNECTIONS_PER_CYCLE
         tls_per_turn = directives.MAX_NEW_TLS_CONNECTIONS_PER_CYCLE
         self._ports = (
-            TcpPort(directives.PORT, per_turn, config, log, reactor, self._accepted),
+            TcpPort(directives.PORT, per_turn, config, log, reactor, self._accepted, entrance),
             TcpPort(directives.TLS_PORT, tls_per_turn, config, log, reactor, self._accepted_tls),
         )
         self._handshakes: set[Handshake] = set()
@@ -108,6 +122,7 @@ class Server:
             self._accepted,
             lambda: config[directives.MAX_NEW_CONNECTIONS_PER_CYCLE],
             self._log.warning,
+            self._entrance,
         )
         self._reactor.add(listener.fileno(), served)
         return served
@@ -175,34 +190,41 @@ class Server:
         return True
 
     def _refusal(self, address: str) -> bytes | None:
-        config = self._config
-        if len(self._clients.sessions) >= config[directives.MAXCLIENTS]:
+        if len(self._clients.sessions) >= self._config[directives.MAXCLIENTS]:
             return AT_MAX_CLIENTS
-        protected = config[directives.PROTECTED_MODE] and not self._acl.required
-        if protected and not is_local(address.encode()):
+        if self._is_protected and not is_local(address.encode()):
             return PROTECTED
         return None
+
+    @property
+    def _is_protected(self) -> bool:
+        return self._config[directives.PROTECTED_MODE] and not self._acl.required
 
     def connect(
         self, client: Socket, address: str, local_address: str, *, over_tls: bool = False
     ) -> Connection:
         """Makes a served connection of a socket."""
-        parser = RequestParser(self._config[directives.PROTO_MAX_BULK_LEN])
-        connection = Connection(client, self, parser)
-        session = Session(
-            next(self._clients.next_ids),
-            self._new_call(),
-            connection,
-            address.encode(),
-            local_address.encode(),
-        )
-        connection.session = session
-        session.over_tls = over_tls
-        parser.authenticated = False
-        self._acl.begin(session)
-        self._clients.add(session)
+        connection = self._new(client, next(self._clients.next_ids), address.encode(), local_address.encode())
+        connection.session.over_tls = over_tls
+        self._clients.add(connection.session)
         self._reactor.add(client.fileno(), connection)
         return connection
+
+    def _new(self, client: Socket | None, number: int, address: bytes, local_address: bytes) -> Connection:
+        parser = RequestParser(self._config[directives.PROTO_MAX_BULK_LEN])
+        parser.authenticated = False
+        connection = Connection(client, self, parser)
+        connection.session = Session(number, self._new_call(), connection, address, local_address)
+        self._acl.begin(connection.session)
+        return connection
+
+    def _model(self) -> tuple[Connection | None, int, Callable[[bytes], bool] | None]:
+        """For the entrance. There is none while the log has a line for each connection."""
+        model = None if self._log.verboses else self._new(None, 0, b"", b"")
+        if model is not None:
+            model.session.end()  # so no cycle stays when it is replaced
+            model.session.closing = False
+        return model, self._config[directives.MAXCLIENTS], is_local if self._is_protected else None
 
     # The connections' host
 

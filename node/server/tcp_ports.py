@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from node.compiled.accepting import Entrance
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
@@ -31,6 +32,7 @@ class TcpPort:
         log: Log,
         reactor: Reactor,
         accepted: Accepted,
+        entrance: Entrance | None = None,
     ) -> None:
         self._port = port
         self._accepts_per_turn = accepts_per_turn
@@ -38,6 +40,7 @@ class TcpPort:
         self._log = log
         self._reactor = reactor
         self._accepted = accepted
+        self._entrance = entrance
         self._listeners: list[Listener] = []
         self._bound: tuple[tuple[str, ...], int] = ((), 0)
         config.on_change_of((directives.BIND, port), self._open_again)
@@ -62,7 +65,9 @@ class TcpPort:
         if port:
             for each in tcp_listeners(addresses, port, config[directives.TCP_BACKLOG]):
                 set_tcp_options(each, config[directives.TCP_KEEPALIVE])
-                listener = Listener(each, self._accepted, lambda: config[per_turn], self._log.warning)
+                listener = Listener(
+                    each, self._accepted, lambda: config[per_turn], self._log.warning, self._entrance
+                )
                 self._listeners.append(listener)
                 self._reactor.add(each.fileno(), listener)
         self._bound = (addresses, port)

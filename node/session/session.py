@@ -154,6 +154,7 @@ class Session:
         "guarded",
         "id",
         "imports",
+        "is_plain",
         "is_replica",
         "last_command",
         "last_seen_ms",
@@ -225,6 +226,7 @@ class Session:
         self.taken: Callable[[list[bytes]], bool] | None = (
             None  # sees requests first; True: they were its own
         )
+        self.is_plain = True  # Python has run no command for it, so no service has to hear of its end
         self.closing = False  # no further request is run
         self.peculiar = self.guarded = self.only_queues = self.follows_reads = False
 
