@@ -7,17 +7,7 @@ from __future__ import annotations
 
 import time
 
-
-class Clock:
-    """`now_ms` is Unix time in milliseconds as of the last `update()`."""
-
-    def __init__(self) -> None:
-        self.now_ms = 0
-        self.update()
-
-    def update(self) -> int:
-        self.now_ms = now_ms = time.time_ns() // 1_000_000
-        return now_ms
+from node.compiled.clock import Clock as Clock  # for all who ask the time
 
 
 class SteadyClock:

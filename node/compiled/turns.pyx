@@ -9,7 +9,7 @@ Nor does trio have to say when the next request is there, which takes longer tha
 the clients' sockets and trio's together. It is trio's turn when one of its tasks has something to do, which is looked at
 whenever no client asks, and at the end of each slice of time.
 
-What Python does before and after turns though nothing asks for it (`begin`, and the settling that follows) is due ten
+What Python does before and after turns though nothing asks for it (`begin`, and the settling that follows) is due 50
 milliseconds after the last time, or in each that begins while something waits `before_turn`.
 """
 
@@ -45,7 +45,7 @@ cdef extern from "<poll.h>" nogil:
 
 cdef enum:
     EVENTS_MAX = 1024
-    BEGIN_MS = 10
+    BEGIN_MS = 50  # less than any node time-out that works: a primary that was stopped for so long must notice
 
 
 cdef timespec AT_ONCE
@@ -67,6 +67,7 @@ cdef class Turns:
     cdef object _begin, _serve_other, _clock
     cdef list _before_turn
     cdef int _epoll, _others
+    cdef int _ready  # sockets in the last turn
     cdef int64_t _slice_ns, _end_ns, _due_ns, _began_ms, _told_ms
     cdef int64_t _since_ns  # the beginning of the turn
     cdef epoll_event[EVENTS_MAX] _events
@@ -89,7 +90,7 @@ cdef class Turns:
         the next. Trio has nothing to do for `idle_s`, unless its descriptor, `others`, is readable before.
         """
         cdef Plane plane = self._plane
-        cdef int count, at
+        cdef int at
         cdef int64_t now_ms
         cdef list late = [], ready
         self._since_ns = now_ns()
@@ -98,8 +99,11 @@ cdef class Turns:
             return None
         plane.begin_turn()
         while True:
-            count = epoll_wait(self._epoll, self._events, EVENTS_MAX, 0)
-            if count <= 0:
+            # After a turn with one socket the next is seldom ready at once: to look before waiting would be a system call in vain.
+            if self._ready == 1 and self._others >= 0 and self._due_ns > self._since_ns and not self._wait():
+                return None
+            self._ready = epoll_wait(self._epoll, self._events, EVENTS_MAX, 0)
+            if self._ready <= 0:
                 if not self._wait():
                     return None
                 continue
@@ -114,12 +118,12 @@ cdef class Turns:
                 else:
                     self._clock.update()
                 plane.begin_turn()
-            for at in range(count):
+            for at in range(self._ready):
                 fd = self._events[at].data.fd
                 if serve_source(plane, self._sources, fd, self._events[at].events, self._serve_other):
                     late.append((fd, self._events[at].events))
                 if now_ns() > self._end_ns:
-                    late += [(self._events[left].data.fd, self._events[left].events) for left in range(at + 1, count)]
+                    late += [(self._events[left].data.fd, self._events[left].events) for left in range(at + 1, self._ready)]
                     return late
             if plane.is_unsettled or late:
                 return late

@@ -1,0 +1,3 @@
+class Clock:
+    now_ms: int
+    def update(self) -> int: ...
