@@ -9,6 +9,7 @@ import multiprocessing
 import os
 import shlex
 import shutil
+import subprocess
 import sys
 import sysconfig
 from importlib.util import find_spec
@@ -58,6 +59,7 @@ class BuildAndTell(build_ext):
         stale = [extension for extension in self.extensions if not self._is_built(extension)]
         if not stale:
             return
+        self._precompile_header(stale[0].include_dirs)
         context = prepare(
             source for source in map(_source, stale) if not is_translated(source, _c_file(source))
         )
@@ -79,6 +81,22 @@ class BuildAndTell(build_ext):
             for _, process in running.values():
                 process.terminate()
                 process.join()
+
+    def _precompile_header(self, include: list[str]) -> None:
+        """Python.h is most of what gcc reads for a module, and gcc takes Python.h.gch for it where that fits.
+
+        Other compilers read the header as ever. What is wrong with a compiler shows with the first module.
+        """
+        header = Path(self.build_temp, "precompiled", "Python.h")
+        self.mkpath(str(header.parent))
+        header.write_text("#include_next <Python.h>\n")
+        made = header.with_suffix(".h.gch")
+        folders = [f"-I{folder}" for folder in [*include, *self.compiler.include_dirs]]
+        as_modules_do = [*self.compiler.compiler_so, *folders, "-O3", *FLAGS, "-DPY_SSIZE_T_CLEAN="]
+        command = [*as_modules_do, "-x", "c-header", "-c", header, "-o", made]
+        if subprocess.run(command, capture_output=True, check=False).returncode:
+            made.unlink(missing_ok=True)
+        self.compiler.compiler_so.append(f"-I{header.parent}")
 
     def _is_built(self, extension: Extension) -> bool:
         """Also when pip asks, for an editable installation, for what `build_ext --inplace` has made."""

@@ -18,6 +18,7 @@ from typing import Any
 from Cython.Compiler import Main
 from Cython.Compiler.Main import CompilationOptions, Context, default_options
 from Cython.Utils import file_generated_by_this_cython
+from effort import marked
 
 # Compiled functions are not asked for signatures, nor is anything pickled: that took a quarter of gcc's time.
 # Nobody reads generated C.
@@ -156,6 +157,7 @@ def translate(source: Path, target: Path, context: Declarations | None) -> bool:
     written = target.with_suffix(".new.c")
     if _translated(source, written, context).num_errors:
         return False
+    written.write_text(marked(written.read_text()))
     if target.exists() and _code(written) == _code(target):
         written.unlink()
     else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -27,7 +28,7 @@ def build(tmp_path: Path) -> Build:
     place = tmp_path / "node" / "compiled"
     place.mkdir(parents=True)
     (tmp_path / ".ci").mkdir()
-    for name in ("setup.py", ".ci/translate.py"):
+    for name in ("setup.py", ".ci/translate.py", ".ci/effort.py"):
         shutil.copy(ROOT / name, tmp_path / name)
 
     def run(sources: dict[str, str], **environment: str) -> subprocess.CompletedProcess[str]:
@@ -64,6 +65,45 @@ def test_what_a_change_concerns_is_compiled_anew(build: Build) -> None:
         "node.compiled.base",
         "node.compiled.user",
     }
+
+
+CALLERS = """
+cdef long rest(long n, long by) except? -1:
+    return n % by
+
+def once(long n, long by):
+    return rest(n, by)
+
+def often(long n):
+    cdef long total = 0, by
+    for by in range(1, n):
+        total += n // by
+    return total
+"""
+
+
+def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_path: Path) -> None:
+    """It fails with a Cython whose C is other than .ci/effort.py expects."""
+    assert build({"one": CALLERS}).returncode == 0
+    code = (tmp_path / "build/cython/node/compiled/one.c").read_text()
+
+    def level(name: str) -> str:
+        [head] = re.findall(rf"^.*static .*\b{name}\([^;{{]*\{{", code, re.MULTILINE)
+        return next((level for level in ("O0", "O1") if f'"{level}"' in head), "full")
+
+    for name in (r"__pyx_f_\w+rest", "__Pyx_mod_long", r"__pyx_pf_\w+often", "__Pyx_div_long"):
+        assert level(name) == "full", name
+    for name in (r"__pyx_pf_\w+once", "__Pyx_ParseKeywords"):
+        assert level(name) == "O1", name
+    for name in ("__Pyx_check_binary_version", "__pyx_bisect_code_objects"):
+        assert level(name) == "O0", name
+
+
+def test_gcc_takes_the_precompiled_header(build: Build) -> None:
+    """It reads the text without a word where the flags do not fit. -H lists what it has taken."""
+    ended = build({"one": GOOD}, CC="gcc -H")
+    assert ended.returncode == 0
+    assert re.search(r"^! .*/Python\.h\.gch$", ended.stderr, re.MULTILINE)
 
 
 STOPPED = """#!/bin/sh
