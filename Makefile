@@ -9,9 +9,8 @@ CLUSTER := data/shoal/cluster.json
 JOBS ?= $(shell echo $$(($$(nproc) * 3)))
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
-PIP = $(BIN)/python -m pip --quiet --disable-pip-version-check
 
-.PHONY: help up down test quick soak peers check format bench package wheel newest lowest constraints clean
+.PHONY: help up down test quick soak peers check format bench package wheel newest lowest constraints clean editable data-plane
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect"
@@ -34,28 +33,46 @@ $(VENV)/bin/python:
 	@echo "Making an environment for Python in $(VENV) ..."
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "Shoal needs Python 3.11 or newer; say which with: make PYTHON=/path/to/python3.11"; exit 1; }
-	@$(PYTHON) -m venv $(VENV) \
+	@$(PYTHON) -c 'import ensurepip' 2> /dev/null && $(PYTHON) -m venv --without-pip $(VENV) \
 	  || { rm -rf $(VENV); echo "Python's venv module is missing (on Debian: apt-get install python3-venv)"; exit 1; }
 
 # Nodes start in half the time when nobody has to compile; an editable installation leaves that to the first import.
 BYTECODE = $(BIN)/python -m compileall -q node gossip ctl shoal
 
-# In steps, each with its line: $(1) is an extra or nothing. The build uses the tools that are installed already.
-# Python compiles what is used of packages when it is used first, which is less than all.
-define INSTALL
-	@echo "Fetching the packages that Shoal needs ..."
-	@$(BIN)/python .ci/needs $(1) > $(VENV)/needs.txt
-	@$(PIP) install --no-compile $(VERSIONS) --requirement $(VENV)/needs.txt
-	@.ci/headers $(BIN)/python
-	@echo "Compiling the data plane ..."
-	@$(BIN)/python setup.py --quiet build_ext --inplace
-	@echo "Installing Shoal into $(VENV) ..."
-	@$(PIP) install --no-deps --no-build-isolation --editable .
-	@$(BYTECODE)
-endef
-
 # What is compiled.
 COMPILED := setup.py $(shell find node/compiled node/engine -name "*.p[yx]*" ! -name "*.pyc")
+
+# Python compiles what is used of packages when it is used first, which is less than all.
+PIP_INSTALL = $(BIN)/python .ci/install --no-compile $(VERSIONS)
+
+# In steps, each with its line: $(1) is an extra in brackets, or nothing.
+define INSTALL_ALL
+	@echo "Fetching the tools of the build ..."
+	@$(BIN)/python .ci/needs > $(VENV)/needs.txt
+	@$(PIP_INSTALL) --requirement $(VENV)/needs.txt
+	@.ci/headers $(BIN)/python
+	@$(MAKE) --no-print-directory --jobs 2 editable data-plane EXTRA='$(1)'
+endef
+
+define COMPILE
+	@echo "Compiling the data plane ..."
+	@$(BIN)/python setup.py --quiet build_ext --inplace
+endef
+
+# Where nothing has changed but what is compiled, pip has nothing to do.
+INSTALL = $(if $(filter-out $(COMPILED),$?),$(INSTALL_ALL),$(COMPILE))
+
+# Beside the compilation, which begins on one core.
+editable:
+	@echo "Installing Shoal and the packages that it needs into $(VENV) ..."
+	@SHOAL_COMPILED_APART=yes $(PIP_INSTALL) --no-build-isolation --editable '.$(EXTRA)'
+	@$(BYTECODE)
+
+data-plane:
+	$(COMPILE)
+
+# pip, setuptools and Cython start several times, and are compiled once.
+$(VENV)/installed $(VENV)/installed-for-tests: export PYTHONDONTWRITEBYTECODE =
 
 $(VENV)/installed: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/python
 	$(call INSTALL)
@@ -65,7 +82,7 @@ $(VENV)/installed: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/pyth
 COLLECT = $(BIN)/python -m pytest --collect-only -qq
 
 $(VENV)/installed-for-tests: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/python
-	$(call INSTALL,test)
+	$(call INSTALL,[test])
 	@echo "Compiling the tests ..."
 	@{ $(COLLECT) tests/node & $(COLLECT) --ignore tests/node; wait; } > /dev/null
 	@touch $(VENV)/installed $@
@@ -121,7 +138,7 @@ wheel: $(VENV)/installed
 	@echo "Building a wheel ..."
 	@mkdir -p build && rm -rf build/wheel
 	@find build -path 'build/lib*' -type f ! -name '*.so' -delete  # left from builds before, and maybe gone since
-	@$(PIP) wheel --no-deps --no-build-isolation --wheel-dir build/wheel .
+	@$(BIN)/python -m pip --quiet --disable-pip-version-check wheel --no-deps --no-build-isolation --wheel-dir build/wheel .
 	@$(BIN)/python -m zipfile --list build/wheel/*.whl | grep -q '^node/compiled/.*\.so ' \
 	  || { rm -rf build/wheel; echo "Nothing was compiled: install a C compiler and Python's headers"; exit 1; }
 	@mkdir -p dist && mv build/wheel/*.whl dist/ && ls dist/*.whl

@@ -194,4 +194,6 @@ def modules() -> list[Extension]:
 
 
 if __name__ == "__main__":
-    setup(ext_modules=modules(), cmdclass={"build_ext": BuildAndTell})
+    # The Makefile compiles in place while pip makes the editable installation.
+    is_apart = "SHOAL_COMPILED_APART" in os.environ
+    setup(ext_modules=[] if is_apart else modules(), cmdclass={"build_ext": BuildAndTell})
