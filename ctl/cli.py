@@ -63,6 +63,7 @@ SENTINEL_VERBS = {
     "add": "Add a replica or a sentinel, or start one.",
     "remove": "Remove a replica or a sentinel.",
     "rotate-password": "Change a password while clients go on.",
+    "rotate-certificates": "Change certificates while clients go on.",
     "apply": "Run a plan that was written with --out.",
     "resume": "Finish an interrupted change.",
     "rollback": "Undo an interrupted change.",

@@ -107,6 +107,18 @@ def free_port() -> Callable[[], int]:
     return find
 
 
+@pytest.fixture(scope="session")
+def free_run(free_port: Callable[[], int]) -> Callable[[int], int]:
+    """The first of so many free ports in a row."""
+
+    def find(count: int) -> int:
+        from ctl.execute.ports import taken  # most tests need nothing of ctl
+
+        return next(port for port in iter(free_port, None) if not taken("127.0.0.1", port, count))
+
+    return find
+
+
 @dataclass(frozen=True)
 class RunningServer:
     """A server of the test's own, redis-server or valkey-server: kill it, read its directory."""

@@ -2,22 +2,39 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb
+from ctl.commands.changing import Terms, change_options, propose
+from ctl.commands.common import Verb, run
+from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
-from ctl.execute.fleet import Fleet
 from ctl.execute.local import AUTHORITIES
-from ctl.execute.settings import current_settings
 from ctl.execute.tls import bundle, refuse_unfit
-from ctl.plan.certificates import DIRECTIVES, plan_certificates
-from ctl.plan.change import Change
-from ctl.render.words import plural
-from ctl.snapshot import ClusterSnapshot
+from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
+from ctl.plan.change import Change, Roster
+from ctl.plan.passwords import NODES, SENTINELS
+from ctl.sentinels import WatchedSnapshot
+
+Decorated = TypeVar("Decorated", bound=Callable[..., object])
+
+
+def certificate_options(function: Decorated) -> Decorated:
+    """--new-cert, --new-key, --new-cacert and --both: the arguments of `rotate`."""
+    certificate = click.option(
+        "--new-cert", "certificate", metavar="FILE", required=True, help="The nodes' new certificate."
+    )
+    key = click.option("--new-key", "key", metavar="FILE", required=True, help="Its key.")
+    authority = click.option(
+        "--new-cacert", "authority", metavar="FILE", help="The new authority, if that changes too."
+    )
+    both = click.option(
+        "--both", metavar="FILE", help="Both authorities in one file; for local nodes ctl makes it."
+    )
+    return certificate(key(authority(both(function))))
 
 
 @click.command(
@@ -25,42 +42,51 @@ from ctl.snapshot import ClusterSnapshot
     cls=Verb,
     example="ctl cluster rotate-certificates --new-cert node.crt --new-key node.key",
 )
-@click.option("--new-cert", "certificate", metavar="FILE", required=True, help="The nodes' new certificate.")
-@click.option("--new-key", "key", metavar="FILE", required=True, help="Its key.")
-@click.option("--new-cacert", "authority", metavar="FILE", help="The new authority, if it is another one.")
-@click.option(
-    "--both",
-    metavar="FILE",
-    help="Both authorities in one file; for a local cluster ctl makes it.",
-)
+@certificate_options
 @change_options
 def command(certificate: str, key: str, authority: str | None, both: str | None, **options: Any) -> None:
     """Change certificates while clients go on.
 
     A certificate of the same authority is changed at once. With --new-cacert the nodes first trust both
-    authorities, then get the new certificates, and then trust the new authority alone. In between ctl ends
-    and says what your clients need; `ctl cluster resume` goes on.
+    authorities, then get the new certificates, and then trust only the new authority. Between these stages
+    ctl exits and says what your clients need; `ctl cluster resume` continues.
 
-    The files are on the machines of the nodes, at the same paths on all of them.
+    The files must be on the nodes' machines, at the same paths on all of them.
     """
-    terms = Terms.of(options)
+    rotate(Terms.of(options), (certificate, key), authority, both)
+
+
+def rotate(
+    terms: Terms, pair: tuple[str, str], authority: str | None, both: str | None, *, sentinels: bool = True
+) -> None:
+    """The verb, for a cluster and for a primary with sentinels. `pair` is a certificate and its key. Without
+    `sentinels` only the servers change. Raises CtlError.
+    """
     local = terms.where.local
     if local is not None:
-        certificate, key = str(Path(certificate).absolute()), str(Path(key).absolute())
+        pair = str(Path(pair[0]).absolute()), str(Path(pair[1]).absolute())
         authority = authority and str(Path(authority).absolute())
-        both = both or str(local.directory / AUTHORITIES)
+        both = str(Path(both).absolute() if both else local.directory / AUTHORITIES)
     elif authority is not None and both is None:
-        raise UsageError("--new-cacert needs --both", "A file with both authorities, on all machines.")
+        raise UsageError(
+            "--new-cacert needs --both", "Put both authorities into one file on each machine, and name it."
+        )
 
-    async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
-        current = await current_settings(fleet, snapshot, DIRECTIVES)
-        steps = plan_certificates(snapshot, current, (certificate, key), authority, both or "")
+    async def plan() -> Change:
+        async with terms.place.deployment() as deployment:
+            snapshot = changed = await deployment.look(terms.place.seeds)
+            if isinstance(snapshot, WatchedSnapshot) and not sentinels:
+                changed = snapshot.watched.servers
+            current = await deployment.settings(changed, DIRECTIVES)
+        steps = plan_certificates(changed, current, pair, authority, both or "", terms.program)
         if local is not None:
-            now = next(iter(current.values()))["tls-ca-cert-file"]
-            refuse_unfit(certificate, key, authority or now, local.host)
+            now = next(iter(current.values()))[AUTHORITY]
+            refuse_unfit(*pair, authority or now, local.host)
             if authority is not None and not terms.dry_run:
                 bundle([now, authority], Path(both or ""))
-        title = f"change the certificates of {plural(len(snapshot.members), 'node')}"
-        return await build(fleet, snapshot, "rotate-certificates", title, steps)
+        whose = counted(snapshot, (NODES, SENTINELS) if sentinels else (NODES,))
+        return Change(
+            "rotate-certificates", f"change the certificates of {whose}", Roster.of(snapshot), steps, ()
+        )
 
-    make_change(terms, plan)
+    propose(terms, run(plan))

@@ -114,7 +114,7 @@ def rotate(
         where = "on all nodes" if terms.watch is None else "everywhere"
         title = f"this is the password of {user} {where} already"
         if steps:
-            title = f"change the password of {user} on {_counted(snapshot, among)}"
+            title = f"change the password of {user} on {counted(snapshot, among)}"
         risks = risks_of_rotation(snapshot, holdings, quiet_s, among)
         return Change("rotate-password", title, Roster.of(snapshot), steps, tuple(risks))
 
@@ -136,7 +136,7 @@ async def _found(
     return snapshot, holdings, among
 
 
-def _counted(snapshot: ClusterSnapshot, among: Collection[str]) -> str:
+def counted(snapshot: ClusterSnapshot, among: Collection[str]) -> str:
     """`3 servers and 3 sentinels`."""
     if not isinstance(snapshot, WatchedSnapshot):
         return plural(len(snapshot.members), "node")

@@ -6,12 +6,13 @@ in `ctl.execute.sentinel.deployment`.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Self
 
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
+from ctl.execute.settings import CONFIG, settings_of
 from ctl.execute.users import save
 from ctl.plan.passwords import NODES
 from ctl.snapshot import Address, ClusterSnapshot
@@ -46,6 +47,22 @@ class Deployment:
     async def look(self, seeds: Iterable[Address], *, patience_s: float | None = None) -> ClusterSnapshot:
         """As `gather`. Raises UnreachableError."""
         return await gather(self.fleet, seeds, patience_s=patience_s)
+
+    def config_command(self, _node: Address) -> tuple[str, ...]:
+        """What stands before GET and SET, for the directives of this node."""
+        return CONFIG
+
+    def rewrite_command(self, _node: Address) -> tuple[str, ...]:
+        """What makes this node write its directives to its file."""
+        return (*CONFIG, "REWRITE")
+
+    async def settings(self, snapshot: ClusterSnapshot, names: Sequence[str]) -> dict[str, dict[str, str]]:
+        """As `current_settings`, of all members of `snapshot` that answer. Raises CtlError."""
+        found: dict[str, dict[str, str]] = {}
+        for view in snapshot.views:
+            fleet, command = self.fleet_of(view.address), self.config_command(view.address)
+            found |= await settings_of(fleet, [view], names, command)
+        return found
 
     async def save(self, node: Address) -> None:
         """Has it write its users and settings to its own files. Raises CtlError where it has none."""

@@ -2,27 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from node.resp.client import LinkError, ReplyError
 
 NODE_TIMEOUT_DEFAULT_MS = 15_000
+CONFIG = ("CONFIG",)
 
 
 async def current_settings(
     fleet: Fleet, snapshot: ClusterSnapshot, names: Sequence[str]
 ) -> dict[str, dict[str, str]]:
     """These directives by node id; one that a node does not know is not there. Raises CtlError."""
-    ids = {view.address: view.myself.node_id for view in snapshot.views}
+    return await settings_of(fleet, snapshot.views, names, CONFIG)
+
+
+async def settings_of(
+    fleet: Fleet, views: Iterable[NodeView], names: Sequence[str], command: Sequence[str]
+) -> dict[str, dict[str, str]]:
+    """As `current_settings`, of these nodes. `command` is what stands before GET."""
+    ids = {view.address: view.myself.node_id for view in views}
     current: dict[str, dict[str, str]] = {node: {} for node in ids.values()}
     for name in names:
-        for answer in await call_each(fleet, list(ids), ["CONFIG", "GET", name]):
+        for answer in await call_each(fleet, list(ids), [*command, "GET", name]):
             if isinstance(answer.reply, ReplyError):
-                raise refused(answer.node, f"CONFIG GET {name}", answer.reply)
+                raise refused(answer.node, f"{' '.join(command)} GET {name}", answer.reply)
             assert isinstance(answer.reply, list), answer.reply
             texts = [word.decode(errors="replace") for word in answer.reply if isinstance(word, bytes)]
             found = dict(zip(texts[::2], texts[1::2], strict=True))

@@ -252,7 +252,8 @@ async def _configure(site: Site, step: Configure, wanted: Mapping[str, Mapping[s
         changed.append(member)
     if step.rewrite:
         for member in nodes:
-            await _call(site, member, "CONFIG REWRITE", "CONFIG", "REWRITE")
+            rewrite = site.deployment.rewrite_command(_address_of(member))
+            await _call(site, member, " ".join(rewrite), *rewrite)
     password = step.values.get("requirepass")
     if password is not None and site.local is not None:
         site.local = local_growth.with_password(site.local, next(iter(wanted.values()))["requirepass"])
@@ -266,15 +267,21 @@ async def _configure(site: Site, step: Configure, wanted: Mapping[str, Mapping[s
 
 async def _set(site: Site, member: Member, values: Mapping[str, str]) -> None:
     words = [word for pair in values.items() for word in pair]
-    await _call(site, member, f"CONFIG SET {' '.join(values)}", "CONFIG", "SET", *words)
+    command = (*site.deployment.config_command(_address_of(member)), "SET")
+    await _call(site, member, " ".join((*command, *values)), *command, *words)
+
+
+def _address_of(member: Member) -> Address:
+    assert member.view is not None, "looked at before"
+    return member.view.address
 
 
 async def _call(site: Site, member: Member, what: str, *words: str) -> None:
-    assert member.view is not None, "looked at before"
+    address = _address_of(member)
     site.guard()
     try:
-        await site.fleet.call(member.view.address, *words)
+        await site.deployment.fleet_of(address).call(address, *words)
     except ReplyError as error:
-        raise refused(member.view.address, what, error) from error
+        raise refused(address, what, error) from error
     except LinkError as error:
         raise UnreachableError(str(error)) from error

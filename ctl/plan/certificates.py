@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ctl.plan.change import Configure, Pause, Step
+from ctl.plan.passwords import SENTINELS, is_among
 from ctl.plan.set_config import plan_set_config
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
@@ -30,14 +31,19 @@ Settings = Mapping[str, Mapping[str, str]]
 
 
 def plan_certificates(
-    snapshot: ClusterSnapshot, current: Settings, pair: Sequence[str], authority: str | None, both: str
+    snapshot: ClusterSnapshot,
+    current: Settings,
+    pair: Sequence[str],
+    authority: str | None,
+    both: str,
+    program: str,
 ) -> tuple[Step, ...]:
-    """`pair` is a certificate and its key; `both` a file with the authority until now and the new one.
-
-    Raises PlanError.
+    """`pair` is a certificate and its key; `both` a file with the old authority and the new one. `program` is
+    what the verbs for these nodes begin with. Raises PlanError.
     """
+    _refuse_fixed(snapshot, current)
     if plain := [m.name for m in snapshot.members if not current.get(m.node_id, {}).get(PAIR[0], "?")]:
-        first = "A node is started with its first one: tls-port, tls-cert-file and tls-key-file."
+        first = "To turn TLS on, restart nodes with tls-port, tls-cert-file and tls-key-file."
         raise PlanError(f"{listed(plain, 'has')} no certificate", first)
     certificates = dict(zip(PAIR, pair, strict=True))
     if any(settings.get(OWN_PAIR[0]) for settings in current.values()):
@@ -53,18 +59,28 @@ def plan_certificates(
     shown = any(settings.get("tls-auth-clients") != "no" for settings in current.values())
     last = Pause(
         "the nodes have the new certificates",
-        f"Give clients new ones, too. Then `ctl cluster resume` has the nodes trust {authority} alone.",
+        f"Give clients new ones, too. Then `{program} resume` makes the nodes trust only {authority}.",
     )
     return (
         *_configure(snapshot, current, {AUTHORITY: both}),
         Pause(
             "the nodes trust both authorities",
-            f"Have your clients trust both, too: {both}. Then `ctl cluster resume` changes the certificates.",
+            f"Have your clients trust both, too: {both}. Then `{program} resume` changes the certificates.",
         ),
         *_configure(snapshot, current, certificates),
         *((last,) if shown else ()),
         *_configure(snapshot, between, {AUTHORITY: authority}),
     )
+
+
+def _refuse_fixed(snapshot: ClusterSnapshot, current: Settings) -> None:
+    """Sentinels of Redis and Valkey do not show their TLS directives, and take no new ones."""
+    sentinels = [m for m in snapshot.members if m.reachable and is_among(m, (SENTINELS,))]
+    if fixed := [member.name for member in sentinels if PAIR[0] not in current[member.node_id]]:
+        raise PlanError(
+            f"{listed(fixed, 'needs')} a restart to change certificates: only Shoal's sentinels do it live",
+            "Add `--only servers`. Then edit sentinel.conf and restart the sentinels one by one.",
+        )
 
 
 def _configure(

@@ -51,6 +51,12 @@ class WatchedDeployment(Deployment):
         self._party.watch = replace(self._party.watch, sentinels=tuple(sorted(self._sentinels)))
         return WatchedSnapshot.of(snapshot)
 
+    def config_command(self, node: Address) -> tuple[str, ...]:
+        return ("SENTINEL", "CONFIG") if node in self._sentinels else super().config_command(node)
+
+    def rewrite_command(self, node: Address) -> tuple[str, ...]:
+        return ("SENTINEL", "FLUSHCONFIG") if node in self._sentinels else super().rewrite_command(node)
+
     async def save(self, node: Address) -> None:
         """A sentinel has no CONFIG REWRITE, but one of its own."""
         if node not in self._sentinels:
@@ -58,7 +64,7 @@ class WatchedDeployment(Deployment):
             return
         try:
             users, settings = await self._party.sentinels.pipeline(
-                node, [("ACL", "SAVE"), ("SENTINEL", "FLUSHCONFIG")]
+                node, [("ACL", "SAVE"), self.rewrite_command(node)]
             )
         except LinkError as error:
             raise UnreachableError(str(error)) from error

@@ -14,6 +14,7 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.clients.registry import Clients
 from node.commands.sentinel_mode.shared import bytes_of, find_master, subcommand, text_of
+from node.config.config import Config
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FOR_SENTINELS, command
 from node.resp.encode import OK, array, bulk, bulks, error, simple
@@ -28,6 +29,10 @@ _SCRIPTS = ("notification-script", "client-reconfig-script")
 _SCRIPTS_DENIED = (
     b"ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig "
     b"configuration directive in your Sentinel configuration"
+)
+_CERTIFICATE_FILES = (
+    *(b"tls-cert-file", b"tls-key-file", b"tls-key-file-pass", b"tls-ca-cert-file", b"tls-ca-cert-dir"),
+    *(b"tls-client-cert-file", b"tls-client-key-file", b"tls-client-key-file-pass"),
 )
 _BAD_HOST = b"ERR Invalid IP address or hostname specified"
 _CONFIG_USAGE = b"ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> are supported."
@@ -156,10 +161,18 @@ def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, words: I
 # CONFIG, DEBUG
 
 
-@subcommand(b"CONFIG", arity=-3, since="6.2.0", complexity="O(N) when N is the number of parameters")
-def config(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+@command(
+    b"SENTINEL|CONFIG", arity=-3, group="sentinel", since="6.2.0", flags=ADMIN, among=FOR_SENTINELS,
+    needs=(Sentinels, Config), complexity="O(N) when N is the number of parameters",
+)  # fmt: skip
+def config(sentinels: Sentinels, directives: Config, call: Call, argv: list[bytes]) -> bytes:
     """Reads or changes the settings of this sentinel."""
     what = argv[2].lower()
+    if what == b"get" and len(argv) == 4 and argv[3].lower().startswith(b"tls-"):
+        return call.reply.map([(bulk(name), bulk(value)) for name, value in directives.get([argv[3]])])
+    if what == b"set" and len(argv) > 3 and len(argv) % 2 and all(map(_is_certificate_file, argv[3::2])):
+        directives.set_many(list(zip(argv[3::2], argv[4::2], strict=True)), is_loading=False)
+        return flushconfig(sentinels, call, argv)
     if what == b"get" and len(argv) == 4:
         matches = compile_glob(argv[3], nocase=True)
         names = [name for name in GLOBAL_SETTINGS if matches(name.encode())]
@@ -169,6 +182,11 @@ def config(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
         _set_globals(sentinels, [text_of(word) for word in argv[3:]])
         return OK
     raise CommandError(_CONFIG_USAGE)
+
+
+def _is_certificate_file(name: bytes) -> bool:
+    """Sentinels have no CONFIG SET, so SENTINEL CONFIG SET takes these directives. Redis's does not."""
+    return name.lower() in _CERTIFICATE_FILES
 
 
 def _set_globals(sentinels: Sentinels, words: list[str]) -> None:
@@ -267,7 +285,7 @@ _HELP = (
     "CONFIG GET <pattern>",
     "    Return the settings of this sentinel whose name matches.",
     "CONFIG SET <setting> <value> [<setting> <value> ...]",
-    "    Change settings of this sentinel.",
+    "    Change settings of this sentinel, or its certificate files (tls-cert-file, ...).",
     "DEBUG [<period> <milliseconds> ...]",
     "    Return or change periods and time-outs.",
     "FAILOVER <master-name>",

@@ -15,7 +15,6 @@ from click.testing import CliRunner
 from ctl.cli import cli
 from ctl.execute import local
 from ctl.execute.local import LocalCluster
-from ctl.execute.ports import taken
 
 VARIABLES = {"cluster": "SHOAL_DIR", "sentinel": "SHOAL_SENTINEL_DIR"}
 
@@ -53,16 +52,6 @@ class Ctl:
         cluster = local.load(self.directory)
         assert cluster is not None
         return cluster
-
-
-@pytest.fixture(scope="session")
-def free_run(free_port: Callable[[], int]) -> Callable[[int], int]:
-    """The first of so many free ports in a row."""
-
-    def find(count: int) -> int:
-        return next(port for port in iter(free_port, None) if not taken("127.0.0.1", port, count))
-
-    return find
 
 
 @contextmanager

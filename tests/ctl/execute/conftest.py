@@ -15,7 +15,6 @@ from ctl.execute.create import LocalSpec, create_local
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
 from ctl.execute.local import LocalCluster
-from ctl.execute.ports import taken
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import key_slot
 from node.resp.client import Reply
@@ -61,16 +60,6 @@ def keys_of(slot: int, count: int) -> list[bytes]:
 @cache
 def tag_of(slot: int) -> bytes:
     return next(b"%d" % number for number in range(1 << 20) if key_slot(b"%d" % number) == slot)
-
-
-@pytest.fixture(scope="session")
-def free_run(free_port: Callable[[], int]) -> Callable[[int], int]:
-    """The first of so many free ports in a row."""
-
-    def find(count: int) -> int:
-        return next(port for port in iter(free_port, None) if not taken("127.0.0.1", port, count))
-
-    return find
 
 
 @pytest.fixture(scope="module")

@@ -59,6 +59,29 @@ class TestManners:
         site.until(lambda: master_of(sentinel)["runid"], "INFO came")
         assert not master_of(sentinel)["is_disconnected"]
 
+    def test_certificates_are_replaced_as_a_whole_and_saved(self, site, tls_arguments, certificates):
+        site.quorum = 1
+        site.server("shoal")
+        lines = [
+            f"{name[2:]} {value}" for name, value in zip(tls_arguments[::2], tls_arguments[1::2], strict=True)
+        ]
+        sentinel = site.sentinel("shoal", *lines, "tls-replication yes", "tls-auto-reload-interval 1")
+        before = sentinel.ask("SENTINEL", "CONFIG", "GET", "tls-cert-file")
+        certificate, key = str(certificates / "other.crt"), str(certificates / "other.key")
+        change = ("SENTINEL", "CONFIG", "SET", "tls-cert-file", certificate)
+        assert "Unable to update TLS configuration" in sentinel.ask(*change)
+        assert "Invalid argument" in sentinel.ask(*change, "tls-key-file", key, "announce-port", "1")
+        assert "Invalid argument" in sentinel.ask("SENTINEL", "CONFIG", "SET", "tls-port", "0")
+        assert sentinel.ask("SENTINEL", "CONFIG", "GET", "tls-cert-file") == before
+
+        own = site.directory / "own.crt"
+        own.write_bytes((certificates / "other.crt").read_bytes())
+        assert sentinel.ask(*change[:-1], str(own), "tls-key-file", key) == "OK"
+        assert str(own) in sentinel.file.read_text()
+        assert "tls-cert-file" not in sentinel.ask("SENTINEL", "CONFIG", "GET", "*")  # as in Redis
+        own.write_bytes(own.read_bytes() + b"\n")
+        site.until(lambda: "TLS materials reloaded" in sentinel.logged(), "it has read the file again")
+
 
 class TestPauses:
     def test_a_server_whose_writes_are_paused_is_up(self, site):
