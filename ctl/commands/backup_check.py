@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 
 import click
-import trio
 
 from ctl.commands.common import ENDS, run
 from ctl.errors import EXIT_FAILED
@@ -31,9 +30,7 @@ def check(where: Path, *, as_json: bool) -> Manifest:
 
     async def read() -> None:
         meter = Meter(on_progress, "checking", manifest.size_bytes)
-        await trio.to_thread.run_sync(
-            lambda: verify(where, manifest, lambda count: trio.from_thread.run_sync(meter.add, count))
-        )
+        await meter.in_thread(partial(verify, where, manifest))
 
     with show.transfer_progress(quiet=as_json) as on_progress:
         run(read)

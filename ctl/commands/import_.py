@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
-import trio
 
 from ctl.commands.common import (
     ENDS,
@@ -22,7 +22,7 @@ from ctl.commands.common import (
 from ctl.commands.restore import existing_of, finish, wanted
 from ctl.errors import UsageError
 from ctl.execute.backup import Meter
-from ctl.execute.import_ import Order, look_at_server, look_at_target, run_import
+from ctl.execute.import_ import Order, at_source, look_at_server, look_at_target, run_import
 from ctl.execute.import_cutover import reopen
 from ctl.execute.import_file import files_of, import_files, look_at_files
 from ctl.execute.import_live import follow
@@ -51,14 +51,14 @@ COPYING = ("live", "cutover", "scan", "db", "replace", "skip_existing")
 @click.option(
     "--cutover",
     is_flag=True,
-    help="Like --live, until nothing is missing; then make the source refuse writes.",
+    help="Like --live until the cluster has caught up; then make the source refuse writes.",
 )
 @click.option(
     "--pause",
     default=30.0,
     type=SECONDS,
     show_default=True,
-    help="Longest pause of writes before that, in seconds.",
+    help="With --cutover: longest pause of the source's writes, in seconds.",
 )
 @click.option("--reopen", is_flag=True, help="Let a source accept writes again after --cutover.")
 @click.option(
@@ -103,7 +103,8 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
     node = _address(source)
     if not wanted(plan_reopening(str(node)), dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
-    nodes = run(lambda: reopen(known, node), ends=ENDS)
+    with at_source(known):
+        nodes = run(lambda: reopen(known, node), ends=ENDS)
     if as_json:
         say(machine.text({"done": True, "take_writes": [str(node) for node in nodes]}))
     else:
@@ -118,8 +119,8 @@ def _order(options: dict[str, Any]) -> Order:
         raise UsageError("--scan cannot follow writes", "Leave it out, or leave --live and --cutover out.")
     if live and existing == "skip":
         raise UsageError(
-            "--skip-existing cannot follow writes: they would change the keys that are left alone",
-            "Say --replace, or neither.",
+            "--skip-existing cannot follow writes: they would change the keys that were skipped",
+            "Give --replace instead, or leave the option out.",
         )
     mode: Mode = (
         "cutover" if options["cutover"] else "live" if live else "scan" if options["scan"] else "copy"
@@ -137,12 +138,21 @@ def _order(options: dict[str, Any]) -> Order:
 
 def _address(source: str) -> Address:
     """Raises UsageError."""
+    if "://" in source:  # not repeated in the message: it may hold a password
+        raise UsageError(
+            "import takes no URL",
+            "Give HOST:PORT or a local file. The rest of a redis:// URL goes into --source-user, "
+            "--source-password, --source-tls and --db.",
+        )
     try:
         return address(source)
     except click.BadParameter as error:
-        raise UsageError(
-            f"{source!r} is neither a file nor an address like 127.0.0.1:6379", "Is the path right?"
-        ) from error
+        hint = "Check the path."
+        if ":" in source:
+            hint = "A port is a number from 1 to 65535."
+        elif "/" not in source and not source.endswith((".rdb", ".aof")):
+            hint = f"Check the path. A server needs its port: {source}:6379."
+        raise UsageError(f"{source!r} is neither a file nor an address like 127.0.0.1:6379", hint) from error
 
 
 def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
@@ -150,18 +160,15 @@ def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
     path = Path(source)
     if not path.is_file() and not (path.is_dir() and not source.isdecimal()):  # a number is a port
         node = _address(source)
-        return run(lambda: look_at_server(order, node))
+        with at_source(order.credentials):
+            return run(lambda: look_at_server(order, node))
     if order.mode != "copy":
         raise UsageError("a file cannot be followed or scanned", "Leave --live, --cutover and --scan out.")
     files = files_of(path)
 
     async def look() -> Origin:
         meter = Meter(on_progress, "checking", sum(file.stat().st_size for file in files))
-        return await trio.to_thread.run_sync(
-            lambda: look_at_files(
-                source, files, order.db, lambda size: trio.from_thread.run_sync(meter.add, size)
-            )
-        )
+        return await meter.in_thread(partial(look_at_files, source, files, order.db))
 
     with show.transfer_progress(quiet=as_json) as on_progress:
         return run(look)

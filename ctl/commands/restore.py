@@ -118,6 +118,8 @@ def finish(outcome: Outcome, *, as_json: bool) -> None:
         return
     if as_json:
         click.get_current_context().exit(EXIT_FAILED)
-    for line in show.left_out_lines(outcome):
+    if lines := show.left_out_lines(outcome):
+        say("not written:", err=True)
+    for line in lines:
         say(line, err=True)
     raise CtlError(*show.left_out(outcome))

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 import trio
 
@@ -50,6 +51,7 @@ from node.rdb.errors import RdbError
 from node.resp.client import LinkError, ReplyError
 
 SHOW_EVERY_S = 0.1
+Read = TypeVar("Read")
 NOTHING_KEPT = "Nothing was kept. Try again when the node answers, or with --from-replicas."
 
 
@@ -73,6 +75,17 @@ class Meter:
             self._shown = now
             elapsed_s = now - self.started
             self.on_progress(Transfer(self.title, self.size_bytes, self.size_total, self.keys, elapsed_s))
+
+    async def in_thread(self, read: Callable[[Callable[[int], None]], Read]) -> Read:
+        """Runs `read` in a thread. It reports bytes to its argument, which is where Ctrl-C stops it."""
+
+        def on_bytes(size_bytes: int) -> None:
+            trio.from_thread.check_cancelled()
+            trio.from_thread.run_sync(self.add, size_bytes)
+
+        result = await trio.to_thread.run_sync(read, on_bytes)
+        await trio.lowlevel.checkpoint()  # a Ctrl-C after the last bytes counts too
+        return result
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ with the process, so there is no doubt whose directory nobody needs any more.
 from __future__ import annotations
 
 import fcntl
+import glob
 import hashlib
 import json
 import os
@@ -21,7 +22,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ctl.errors import CtlError, UsageError
-from ctl.plan.backup import MANIFEST, BackupError, Manifest, from_json, to_json
+from ctl.plan.backup import DAMAGED, MANIFEST, NAME_A_BACKUP, BackupError, Manifest, from_json, to_json
 
 READ_BYTES = 1 << 20
 _MANIFEST_BYTES_MAX = 64 << 20
@@ -162,15 +163,42 @@ def sync_directory(directory: Path) -> None:
 def read_manifest(directory: Path) -> Manifest:
     """Raises BackupError, UsageError for a directory that is not there."""
     if not directory.is_dir():
-        raise UsageError(f"{directory} is not a directory", "Give the directory that `backup` made.")
+        raise _no_directory(directory)
     try:
         with (directory / MANIFEST).open("rb") as file:
             text = file.read(_MANIFEST_BYTES_MAX).decode()
     except FileNotFoundError as error:
-        raise BackupError(f"{directory} has no {MANIFEST}: it is not a backup, or not a whole one") from error
+        raise _no_manifest(directory) from error
     except (OSError, UnicodeDecodeError) as error:
         raise BackupError(f"cannot read {directory / MANIFEST}: {error}") from error
     return from_json(text)
+
+
+def _no_directory(path: Path) -> UsageError:
+    if not os.path.exists(path):
+        if any(path.parent.glob(f".{glob.escape(path.name)}.partial-*")):
+            return UsageError(
+                f"the backup {path} is unfinished: it is still running, or was killed",
+                "Wait for it, or use another backup.",
+            )
+        return UsageError(f"{path} is not a directory: it does not exist", NAME_A_BACKUP)
+    hint = NAME_A_BACKUP
+    if (path.parent / MANIFEST).is_file():
+        hint = f"Give the whole backup: {path.parent}"
+    elif path.suffix in (".rdb", ".aof", ".manifest"):
+        hint = f"For a server's own files, use `ctl cluster import {path}`."
+    elif path.suffix in (".tar", ".tgz", ".gz", ".zip", ".zst", ".xz", ".bz2"):
+        hint = f"Unpack it first. {NAME_A_BACKUP}"
+    return UsageError(f"{path} is a file, and a backup is a directory", hint)
+
+
+def _no_manifest(directory: Path) -> BackupError:
+    hint = NAME_A_BACKUP
+    if any(directory.glob("shard-*.rdb")):
+        hint = f"{DAMAGED} To salvage one shard's keys, `ctl cluster import` takes its file."
+    elif own := [*directory.glob("*.rdb"), *directory.glob("*.manifest"), *directory.glob("*/*.manifest")]:
+        hint = f"For a server's own files, use `ctl cluster import {min(own)}`."
+    return BackupError(f"{directory} has no {MANIFEST}: it is not a backup, or not a whole one", hint)
 
 
 def verify(directory: Path, manifest: Manifest, on_bytes: Callable[[int], None] = lambda _: None) -> None:
@@ -186,13 +214,14 @@ def verify(directory: Path, manifest: Manifest, on_bytes: Callable[[int], None] 
                     on_bytes(len(piece))
         except FileNotFoundError as error:
             raise BackupError(
-                f"{shard.file} is missing: slots {shard.slots} are not in the backup"
+                f"{shard.file} is missing: slots {shard.slots} are not in the backup", DAMAGED
             ) from error
         except OSError as error:
             raise BackupError(f"cannot read {path}: {error.strerror}") from error
         if size_bytes != shard.size_bytes:
+            how = "truncated" if size_bytes < shard.size_bytes else "changed"
             raise BackupError(
-                f"{shard.file} has {size_bytes:,} bytes, not {shard.size_bytes:,}: it was changed"
+                f"{shard.file} has {size_bytes:,} bytes, not {shard.size_bytes:,}: it was {how}", DAMAGED
             )
         if summed.hexdigest() != shard.sha256:
-            raise BackupError(f"{shard.file} was changed: its checksum does not match")
+            raise BackupError(f"{shard.file} was changed: its checksum does not match", DAMAGED)

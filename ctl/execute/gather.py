@@ -21,6 +21,7 @@ HINTS = {
     "DENIED": "The node is in protected mode: give it a password (requirepass), or protected-mode no.",
 }
 NO_CLUSTER = "cluster support disabled"
+NO_PASSWORD = "called without any password configured"
 NO_COMMAND = "unknown command 'CLUSTER'"
 STRANGER = "it knows no CLUSTER command"
 
@@ -154,6 +155,8 @@ def hint_for(reason: str, program: str = "ctl cluster") -> str:
         return "Start it with --cluster-enabled yes. For one with sentinels there is `ctl sentinel`."
     if STRANGER in reason or NO_COMMAND in reason:
         return "Is it a sentinel? The verbs for those begin with `ctl sentinel`."
+    if NO_PASSWORD in reason:
+        return "It has no password: leave --password out, and unset SHOAL_PASSWORD."
     if reason == "connection refused":
         return f"Is it running? `{program} start` starts the nodes of a local cluster."
     if reason.startswith("TLS handshake failed"):

@@ -11,7 +11,8 @@ Nothing is ever written to a source, or deleted there.
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -23,7 +24,7 @@ from ctl.execute.backup_link import open_link
 from ctl.execute.backup_rdb import Entry, Library
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.gather import NO_PASSWORD, gather, hint_for, refused
 from ctl.execute.import_apply import key_table
 from ctl.execute.import_cutover import refusing, replicas_of
 from ctl.execute.import_rare import count_rare, rare_at
@@ -41,7 +42,19 @@ from node.resp.client import Client, LinkError, Reply, ReplyError
 
 SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
-GO_ON = "Import again with --skip-existing or --replace to go on."
+GO_ON = "To continue, import again with --skip-existing or --replace."
+SOURCE_HINTS = {
+    "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
+    "WRONGPASS": "Check --source-user and --source-password (or SHOAL_SOURCE_USER, SHOAL_SOURCE_PASSWORD).",
+    NO_PASSWORD: "The source has no password: leave --source-password out.",
+    "connection refused": "Check the source's address, and that it is running.",
+}
+"""By a part of the error's text."""
+SOURCE_TLS_HINTS = {"no answer": "Check the address. If this is not a TLS port, leave --source-tls out."}
+SOURCE_PLAIN_HINTS = {
+    "no answer": "Check the source's address, and that no firewall is in the way.",
+    "closed the connection": "If this is the source's TLS port, give --source-tls.",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +67,17 @@ class Order:
     db: int | None
     timeout_s: float
     pause_s: float = 30.0
+
+
+@contextmanager
+def at_source(credentials: Credentials) -> Iterator[None]:
+    """Errors inside are the source's, so their hints name its options and not the cluster's."""
+    try:
+        yield
+    except CtlError as error:
+        hints = SOURCE_HINTS | (SOURCE_TLS_HINTS if credentials.tls else SOURCE_PLAIN_HINTS)
+        error.hint = next((hint for sign, hint in hints.items() if sign in error.text), error.hint)
+        raise
 
 
 async def look_at_server(order: Order, node: Address) -> Origin:
@@ -130,7 +154,10 @@ async def look_at_target(order: Order, origin: Origin) -> Restore:
         if origin.snapshot is not None:
             ours = {member.node_id for member in snapshot.members}
             if ours & {member.node_id for member in origin.snapshot.members}:
-                raise PlanError("source and target are the same cluster")
+                raise PlanError(
+                    "source and target are the same cluster",
+                    "The argument is the source. Name the target with --addr or --dir.",
+                )
         table: dict[bytes, Keys] = {}
         if origin.rare or (origin.contents is not None and origin.contents.commands):
             table = await key_table(fleet, snapshot.views[0].address)
@@ -193,7 +220,7 @@ async def unmoved(fleet: Fleet, origin: Origin) -> None:
     after = await gather(fleet, origin.nodes)
     if (why := changed(origin.snapshot, after)) is not None:
         raise CtlError(
-            f"the map of the source changed: {why}; keys may be missing", "Import again, --replace."
+            f"the map of the source changed: {why}; keys may be missing", "Import again with --replace."
         )
 
 

@@ -32,7 +32,7 @@ from ctl.plan.import_rare import Rare
 from ctl.plan.restore import Outcome
 from node.aof.manifest import Manifest, ManifestError, parse
 from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
-from node.rdb.errors import RdbError
+from node.rdb.errors import RdbError, RdbTruncatedError
 from node.rdb.file import HEADER_BYTES, is_rdb
 
 SUFFIX = ".manifest"
@@ -80,9 +80,7 @@ def _files_in(folder: Path) -> list[Path]:
     if (folder / MANIFEST).is_file():
         raise UsageError(f"{folder} is a backup of ctl", f"`ctl cluster restore {folder}` imports it.")
     inside = [*folder.glob(f"*/*{SUFFIX}"), *folder.glob("*.rdb"), *folder.glob("*.aof")]
-    hint = (
-        f"Name the file or folder that is meant, such as {min(inside)}." if inside else "Is the path right?"
-    )
+    hint = f"Name a file or folder in it, such as {min(inside)}." if inside else "Check the path."
     raise UsageError(f"{folder} has no manifest of an append-only file", hint)
 
 
@@ -196,7 +194,7 @@ class _Survey:
                     break
             self._count(cutter.close())
         except RdbError as error:
-            raise CtlError(f"{path} cannot be imported: {error}", "`redis-check-rdb` says more.") from error
+            raise _unusable(path, error) from error
         return size_bytes - len(cutter.rest)
 
     def _count(self, items: Iterator[Item]) -> None:
@@ -258,12 +256,33 @@ class _Survey:
                 self.written[min(touched)] += 1
 
 
+def _unusable(path: Path, error: RdbError) -> CtlError:
+    """Nothing is written yet when a snapshot turns out to be cut off, too new or damaged."""
+    if isinstance(error, RdbTruncatedError):
+        return CtlError(
+            f"{path} is truncated: it ends early, after {count(path.stat().st_size, 'byte')}",
+            "Nothing was imported. Copy it again, when the server has finished saving.",
+        )
+    if error.offset < HEADER_BYTES:
+        return CtlError(
+            f"{path} cannot be imported: {error.text.partition(' (')[0]}",
+            "A newer server has probably written it. Upgrade Shoal, or import from that server with --scan.",
+        )
+    return CtlError(
+        f"{path} cannot be imported: {error}",
+        f"Nothing was imported. It may be damaged: `redis-check-rdb {path}` says more.",
+    )
+
+
 def _refuse_foreign(path: Path, head: bytes) -> None:
     """Raises CtlError for what no server has written."""
     if packed := next((undo for magic, undo in PACKED.items() if head.startswith(magic)), ""):
         raise CtlError(f"{path} is compressed", f"Decompress it first: {packed} {path}")
     if head and not head.startswith((b"*", b"#")) and not is_rdb(head):
-        raise CtlError(f"{path} is neither an RDB file nor an append-only file")
+        raise CtlError(
+            f"{path} is neither an RDB file nor an append-only file",
+            "Name a file that a server saved, such as dump.rdb.",
+        )
 
 
 async def import_files(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:

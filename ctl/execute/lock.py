@@ -113,7 +113,10 @@ class Lock:
         if self._lost_to:
             raise LockLostError(f"the lock of ctl was taken by {self._lost_to}", _LOST_HINT)
         if trio.current_time() >= self._sure_until:
-            raise LockLostError("the lock of ctl could not be prolonged in time", _LOST_HINT)
+            raise LockLostError(
+                "ctl could not renew its lock in time",
+                "The node that holds the lock may be down or overloaded: see `ctl cluster status`.",
+            )
 
     async def keep(self) -> None:
         """Prolongs the lease until the task is cancelled. Broken links are tried again."""

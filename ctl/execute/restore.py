@@ -86,7 +86,7 @@ async def restore(
             await verify_counts(into, loader, meter)
 
         option = "--replace" if into.existing == "replace" else "--skip-existing"
-        await stoppable(work, outcome, f"`ctl cluster restore {directory} {option}` goes on.")
+        await stoppable(work, outcome, f"To continue, run the same restore again with {option}.")
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
     return outcome
 
@@ -114,10 +114,11 @@ async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint:
     try:
         await work()
     except trio.Cancelled:
-        raise StoppedByUserError(f"stopped: {count(outcome.restored, 'key', 'was')} written", hint) from None
+        written = count(outcome.restored, "key", "was")  # those on their way may have arrived too
+        raise StoppedByUserError(f"stopped: at least {written} written", hint) from None
     except CtlError as error:
         if outcome.restored:
-            text = f"{error.text} ({count(outcome.restored, 'key', 'was')} written before)"
+            text = f"{error.text} (at least {count(outcome.restored, 'key', 'was')} written before)"
             raise CtlError(text, f"{error.hint} {hint}".strip(), status=error.status) from error
         raise
 

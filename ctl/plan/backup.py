@@ -31,6 +31,8 @@ KEPT_SETTINGS = (
 )  # fmt: skip
 
 Json: TypeAlias = Mapping[str, Any]
+DAMAGED = "Copy the backup again, or use another one."
+NAME_A_BACKUP = "Give the directory that `ctl cluster backup` made."
 
 
 class BackupError(CtlError):
@@ -241,15 +243,19 @@ def from_json(text: str) -> Manifest:
         if document["kind"] != "shoal-backup":
             raise ValueError("it is something else")
         number = int(document["format"])
+    except json.JSONDecodeError as error:
+        raise BackupError(
+            f"{MANIFEST} is truncated or damaged: invalid JSON in line {error.lineno}", DAMAGED
+        ) from error
     except (ValueError, KeyError, TypeError) as error:
-        raise BackupError(f"{MANIFEST} is not the manifest of a backup ({error})") from error
+        raise BackupError(f"{MANIFEST} is not the manifest of a backup", NAME_A_BACKUP) from error
     if number > FORMAT:
         raise BackupError(
             f"{MANIFEST} has format {number}, this ctl reads up to {FORMAT}",
             "It was made by a newer ctl: restore with that one.",
         )
     if document.get("checksum") != _checksum(document):
-        raise BackupError(f"{MANIFEST} was changed: its checksum does not match")
+        raise BackupError(f"{MANIFEST} was changed: its checksum does not match", DAMAGED)
     names = Manifest.__dataclass_fields__
     words = {name: value for name, value in document.items() if name in names}
     try:
@@ -260,7 +266,7 @@ def from_json(text: str) -> Manifest:
         nodes, notes = tuple(document.get("nodes", ())), tuple(document["notes"])
         return Manifest(**{**words, "shards": shards, "notes": notes, "nodes": nodes})
     except (KeyError, TypeError, ValueError) as error:
-        raise BackupError(f"{MANIFEST} lacks something, or has too much ({error})") from error
+        raise BackupError(f"{MANIFEST} has missing or invalid fields ({error})", DAMAGED) from error
 
 
 def _checksum(document: Json) -> str:

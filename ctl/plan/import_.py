@@ -218,7 +218,7 @@ def _check_commands(origin: Origin, table: Mapping[bytes, Keys], there: int, exi
     if commands and there and existing != "replace":
         raise PlanError(
             f"{origin.title} holds commands, not only keys: they would change keys that are there",
-            "Import it into an empty cluster, or say --replace.",
+            "Import it into an empty cluster, or give --replace.",
         )
     for name, number in sorted(commands.items()):
         if number and (name in FORBIDDEN or name not in table):
@@ -247,11 +247,13 @@ def _risks(
     origin: Origin, existing: Existing, there: int, others: Sequence[int], mode: Mode
 ) -> Iterator[str]:
     if existing != "refuse":
-        yield from at_risk(there, existing)
+        yield from at_risk(there, existing, "source")
     elif there:
         yield f"The cluster has {count(there, 'key')}; keys that exist in both are not touched."
     if others:
         yield f"Left out: {count(len(others), 'other database')} ({', '.join(map(str, others))})."
+    if origin.contents is not None and not origin.size_bytes and not origin.contents.torn:
+        yield f"{origin.title} is empty. If you copied it here, the copy may have failed."
     if origin.contents is not None and origin.contents.torn:
         yield f"{origin.contents.torn}."
     if origin.closed:
@@ -269,6 +271,6 @@ def plan_reopening(source: str) -> Restore:
     """What `import --reopen` does."""
     return Restore(
         f"let {source} take writes again",
-        ("whatever a cut-over has made wait or refuse there",),
+        ("ends the pause or refusal of writes that a cut-over has left there",),
         ("It lacks the writes that the cluster has taken since the cut-over.",),
     )

@@ -108,7 +108,7 @@ def plan_restore(
     check_databases({int(db) for shard in manifest.shards for db in shard.databases}, databases)
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]
-    risks = [*manifest.notes, *at_risk(keys, existing)]
+    risks = [*manifest.notes, *at_risk(keys, existing, "backup")]
     lines = (
         f"{count(manifest.keys, 'key')}, {manifest.size_bytes:,} bytes, of "
         f"{count(len(manifest.shards), 'shard')}, taken {manifest.made_at}",
@@ -141,7 +141,10 @@ def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -
         raise PlanError(f"slots {snapshot.uncovered} have no owner", "`ctl cluster check` says more.")
     for member in snapshot.primaries:
         if member.line.slots and not member.healthy:
-            raise SilentError(f"{member.name} does not answer: {member.reason or 'others say it failed'}")
+            raise SilentError(
+                f"{member.name} does not answer: {member.reason or 'others say it failed'}",
+                "Every primary is needed. Start it again; `ctl cluster check` says what else helps.",
+            )
     keys = sum(member.view.key_count for member in snapshot.primaries if member.view) - own_keys
     if keys > 0 and existing == "refuse":
         raise PlanError(
@@ -151,9 +154,9 @@ def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -
     return max(keys, 0)
 
 
-def at_risk(keys: int, existing: Existing) -> Sequence[str]:
+def at_risk(keys: int, existing: Existing, origin: str) -> Sequence[str]:
+    """What happens to the cluster's keys. `origin` is "backup" or "source"."""
     if not keys:
         return []
-    if existing == "replace":
-        return [f"The cluster has {count(keys, 'key')}; those that are also in the backup are replaced."]
-    return [f"The cluster has {count(keys, 'key')}; those that are also in the backup are kept."]
+    fate = "replaced" if existing == "replace" else "kept"
+    return [f"The cluster has {count(keys, 'key')}; those that are also in the {origin} are {fate}."]

@@ -246,7 +246,7 @@ def test_a_restore_that_was_stopped_is_gone_on_with(
         patch.setattr(Routes, "send", fail_late)
         said = target("restore", where, "--yes", status=3)
     assert "keys were written before" in said
-    assert "--skip-existing` goes on" in said
+    assert "run the same restore again with --skip-existing" in said
     done = target.json("restore", where, "--yes", "--skip-existing")
     assert 0 < done["skipped_existing"] < keys
     assert done["skipped_existing"] + done["keys"] == keys

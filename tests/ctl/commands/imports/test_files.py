@@ -127,7 +127,7 @@ def test_a_file_that_a_crash_has_cut_is_imported_as_far_as_it_is_whole(
     assert f"its end is left out ({len(tail):,} bytes)" in target("import", str(folder), "--dry-run")
     said = target("import", str(folder), "--yes", status=1)
     assert "ends in the middle of a command" in said
-    assert "to go on" not in said, "there is nothing more to be had"
+    assert "To continue" not in said, "there is nothing more to be had"
     assert in_cluster(target) == before
 
 
