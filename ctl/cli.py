@@ -312,7 +312,7 @@ cli.add_command(LazyGroup("node", "A single node.", "ctl.commands.node_", NODE_V
 @click.option("--json", "as_json", is_flag=True, help="Print JSON for machines.")
 @click.pass_context
 def version_command(ctx: click.Context, as_json: bool) -> None:
-    """Say which version this is."""
+    """Print the version."""
     from importlib.metadata import version  # takes longer to load than help does
 
     number, python = version("shoal"), platform.python_version()
@@ -326,7 +326,7 @@ def version_command(ctx: click.Context, as_json: bool) -> None:
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 @click.pass_context
 def completion_command(ctx: click.Context, shell: str) -> None:
-    """Print what makes a shell complete commands and options.
+    """Print a shell's completion script.
 
     \b
     bash  eval "$(ctl completion bash)"        in ~/.bashrc

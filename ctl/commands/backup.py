@@ -38,12 +38,12 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @click.option("--test-restore", is_flag=True, help="Restore it into short-lived nodes, and compare.")
 @click.option("--server", metavar="CMD", help="Program of the nodes of --test-restore.  [default: Shoal]")
 @keep_options
-@click.option("--every", type=seconds, metavar="TIME", help="Go on until Ctrl-C: 90m, 6h, 1d.")
+@click.option("--every", type=seconds, metavar="TIME", help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
 @click.option(
     "--max-age",
     type=seconds,
     metavar="TIME",
-    help="When the last good one is too old, for --list, `status` and metrics.  "
+    help="Maximum age of the last good backup, for --list, `status` and metrics.  "
     "[default: twice --every, or 26h]",
 )
 @store_options
@@ -68,7 +68,7 @@ def command(where: Path, **options: Any) -> None:
     them. If slots move meanwhile, the backup is aborted. `ctl cluster restore DIR` restores it into any
     cluster.
 
-    With --keep-…, --every or --store-with, DIR is a folder that gets one backup after the other, each named
+    With --keep-…, --every or --store-with, DIR is a folder with a series of backups, each named
     by its time. Old ones are removed only after a new one has succeeded.
     """
     where = Path(where.absolute())

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import select
+import shlex
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -90,9 +91,21 @@ class Verb(click.Command):
         try:
             return super().invoke(ctx)
         except CtlError as error:
-            _end(ctx, error.text, error.hint, error.status)
+            _end(ctx, error.text, _for_this_cluster(ctx, error.hint), error.status)
         except (KeyboardInterrupt, click.Abort):
             _end(ctx, "interrupted", "", EXIT_INTERRUPTED)
+
+
+def _for_this_cluster(ctx: click.Context, hint: str) -> str:
+    """Adds a typed --addr or --dir to a hint's `resume` and `rollback`, so they mean the same cluster."""
+    for name, option in (("addr", "--addr"), ("directory", "--dir")):
+        value = ctx.params.get(name)
+        if value and ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE:
+            place = ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
+            return hint.replace(" resume`", f" resume {option} {shlex.quote(place)}`").replace(
+                " rollback`", f" rollback {option} {shlex.quote(place)}`"
+            )
+    return hint
 
 
 def _end(ctx: click.Context, text: str, hint: str, status: int) -> NoReturn:

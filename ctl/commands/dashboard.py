@@ -49,7 +49,7 @@ PEM = click.Path(dir_okay=False)
 )
 @click.option("--no-browser", is_flag=True, help="Only print the address.")
 @click.option(
-    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between looks."
+    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
 )
 @click.option("--allow-changes", is_flag=True, help="Let the page change the cluster: move slots, add nodes.")
 @click.option(

@@ -19,7 +19,9 @@ from ctl.commands.drilling import drill, drill_options
     type=click.IntRange(1, 60_000),
     help="Milliseconds added to each sync.",
 )
-@click.option("--duration", type=click.FloatRange(0.1, 3600), help="Seconds that it lasts.  [default: 10]")
+@click.option(
+    "--duration", type=click.FloatRange(0.1, 3600), help="Seconds that the fault lasts.  [default: 10]"
+)
 @drill_options
 def command(nodes: tuple[str, ...], delay_ms: int, duration: float | None, **options: Any) -> None:
     """Slow down disk syncs on some nodes under load, and report.

@@ -47,7 +47,7 @@ def drill_options(function: Decorated) -> Decorated:
             ("--keys", count(1, 16384), 128, "Keys per shard."),
             ("--client-timeout-ms", count(10), 500, "How long clients wait for a reply."),
             ("--warm-up", number(0), 2.0, "Seconds of load before the fault."),
-            ("--timeout", number(0.1), 60.0, "Seconds to recover in."),
+            ("--timeout", number(0.1), 60.0, "Seconds allowed for recovery."),
         )
     ):
         shown = default is not None
@@ -56,7 +56,7 @@ def drill_options(function: Decorated) -> Decorated:
 
 
 def duration_option(function: Decorated) -> Decorated:
-    text = "Seconds that it lasts; 2.5 node time-outs (at least 3 s) unless given."
+    text = "Seconds that the fault lasts; 2.5 node time-outs (at least 3 s) unless given."
     return click.option("--duration", type=click.FloatRange(0.1, 3600), help=text)(function)
 
 

@@ -40,14 +40,14 @@ KEYS_MAX = 64  # that a node tells of
     type=click.Choice(["cpu", "traffic"]),
     default="cpu",
     show_default=True,
-    help="Which cost decides.",
+    help="Which cost to sort by.",
 )
 @click.option(
     "--sample",
     default=1,
     type=click.IntRange(1, 1_000_000),
     show_default=True,
-    help="Look at one of so many commands, where nodes have no time to spare.",
+    help="Sample one in this many commands, to spare busy nodes.",
 )
 @places_argument
 @target_options
@@ -65,9 +65,8 @@ def command(
 ) -> None:
     """Track which keys cost most.
 
-    For some seconds primaries note how much of a core the commands on each key take, and how many bytes
-    their requests and replies have. Shoal and Redis since 8.6 can do that; they serve a little slower
-    meanwhile.
+    For some seconds the primaries measure each key's CPU time, and the bytes of its requests and replies.
+    Shoal and Redis since 8.6 can do that; they serve a little slower meanwhile.
     """
     where = target(addr, directory, user, password)
     snapshot, found = run(lambda: _track(where, seconds, count, sample, by_traffic=by == "traffic"))

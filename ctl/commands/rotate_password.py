@@ -57,14 +57,14 @@ def rotation_options(function: Decorated) -> Decorated:
         type=click.FloatRange(0),
         metavar="SECONDS",
         show_default=True,
-        help="Drop the old password when nobody has used it for so long.",
+        help="Drop the old password when it has been unused for this long.",
     )
     wait = click.option(
         "--wait",
         "wait_s",
         type=click.FloatRange(0),
         metavar="SECONDS",
-        help="Stop waiting for clients after so long; `resume` goes on.  [default: no limit]",
+        help="Stop waiting for clients after this long; `resume` continues.  [default: no limit]",
     )
     return user(file(quiet(wait(function))))
 
@@ -76,10 +76,10 @@ def command(whose: str, file: Path | None, quiet_s: float, wait_s: float | None,
     """Change a password while clients go on.
 
     Adds the new password to USER (the default user, whose password is requirepass) on all nodes. The old one
-    goes on to work, so give clients the new one in your own time. ctl shows who still uses the old one, and
-    takes it away when nobody does. Nodes, replicas and ctl change over by themselves.
+    keeps working, so update clients at your own pace. ctl lists the clients that still use the old one, and
+    removes it when none does. Nodes, replicas and ctl switch by themselves.
 
-    Ctrl-C stops the waiting, and both passwords work. `ctl cluster resume` goes on, `ctl cluster rollback`
+    Ctrl-C stops the waiting, and both passwords work. `ctl cluster resume` continues, `ctl cluster rollback`
     returns to the old password in the same way.
     """
     rotate(Terms.of(options), whose, file, quiet_s, wait_s)

@@ -29,11 +29,11 @@ def command(
     """Change a password while clients go on.
 
     Adds the new password to USER (the default user, whose password is requirepass) on all servers, and on
-    the sentinels if they have the same. The old one goes on to work, so give clients the new one in your own
-    time. ctl shows who still uses the old one, and takes it away when nobody does. Replicas, sentinels and
-    ctl change over by themselves.
+    the sentinels if they have the same. The old one keeps working, so update clients at your own pace. ctl
+    lists the clients that still use the old one, and removes it when none does. Replicas, sentinels and ctl
+    switch by themselves.
 
-    Ctrl-C stops the waiting, and both passwords work. `ctl sentinel resume` goes on, `ctl sentinel rollback`
-    returns to the old password in the same way.
+    Ctrl-C stops the waiting, and both passwords work. `ctl sentinel resume` continues, `ctl sentinel
+    rollback` returns to the old password in the same way.
     """
     rotate(Terms.of_watched(options), whose, file, quiet_s, wait_s, ONLY.get(only or ""))

@@ -35,7 +35,7 @@ def command(words: tuple[str, ...], reads: bool, no_rewrite: bool, **options: An
     the change to their files (CONFIG REWRITE) unless --no-rewrite is given.
 
     To change a password, use rotate-password: requirepass locks out clients that do not have the new one yet.
-    Other users see the words of a command, so give a first password by --stdin.
+    Other users can see a command's arguments, so give a first password by --stdin.
     """
     values = pairs_of((*words, _typed(words[-1])) if reads else words)
 

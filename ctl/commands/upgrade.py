@@ -14,7 +14,7 @@ from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
 from ctl.execute.versions import version_of
 from ctl.plan.change import Change
-from ctl.plan.rolling import Program, plan_upgrade, refuse_mix, upgrade_steps
+from ctl.plan.rolling import Program, already_running, plan_upgrade, refuse_mix, upgrade_steps
 from ctl.render.words import plural
 from ctl.snapshot import ClusterSnapshot
 
@@ -48,7 +48,7 @@ def command(
     Restarts the nodes with the version that is installed now, or with another server (--server). The new
     version is first tried beside the cluster, with the settings and data of its nodes. Replicas come first,
     and each primary hands its slots to a replica before it is stopped. A node is upgraded when it is
-    synchronised and the others hear it. If it does not get there, it goes back to its old version and the
+    synchronised and the others reach it. If that fails, it goes back to its old version and the
     upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
     are upgraded.
     """
@@ -63,7 +63,7 @@ def command(
         to = program.name or " ".join(program.server) or "the version installed there"
         count = len(upgrade.members)
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
-        risks = (*upgrade.risks, *([] if chosen else [FORGOTTEN]))
+        risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         return await build(fleet, snapshot, "upgrade", title, upgrade_steps(upgrade, program), *risks)
 
     make_change(terms, plan)

@@ -38,7 +38,7 @@ Show: TypeAlias = Callable[[Sample | None, Sample, Sequence[Happening]], None]
 
 @click.command("watch", cls=Verb, example="ctl cluster watch --interval 0.5")
 @click.option(
-    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between looks."
+    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
 )
 @click.option("--count", type=click.IntRange(1), help="Stop after this many updates.")
 @places_argument

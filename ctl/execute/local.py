@@ -206,7 +206,9 @@ def server_command(text: str | None) -> tuple[str, ...]:
         raise UsageError(f"--server {text}: a quote is not closed") from None
     program = shutil.which(words[0]) if words else None
     if program is None:
-        raise UsageError(f"--server {text!r}: no such program", "Install it, or give its path.")
+        raise UsageError(
+            f"--server {text!r}: no such program", "Give the name or path of a server's executable."
+        )
     return (os.path.abspath(program), *words[1:])
 
 

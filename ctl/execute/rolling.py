@@ -17,7 +17,7 @@ from ctl.execute.gather import gather
 from ctl.execute.restart import Restarter
 from ctl.plan.failover import best_replica, plan_failover
 from ctl.snapshot import Address, ClusterSnapshot, Member
-from ctl.text import count
+from ctl.text import count, listed
 
 STEP_TIMEOUT_S = 60.0
 LOOK_EVERY_S = 0.05
@@ -140,6 +140,8 @@ async def until_well(fleet: Fleet, seeds: list[Address], count: int, timeout_s: 
 def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
     """The first thing that is missing; empty for nothing."""
     if len(snapshot.views) < nodes:
+        if silent := [member.name for member in snapshot.members if not member.reachable]:
+            return f"{listed(silent, 'does')} not answer"
         return f"{count(nodes - len(snapshot.views), 'node', 'does')} not answer"
     for member in snapshot.members:
         if member.failed_by or member.suspected_by:

@@ -33,9 +33,14 @@ from ctl.plan.change import Change, Restart
 from ctl.plan.hearing import STEADY_S, Hearing
 from ctl.plan.users import Users, is_changed
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from ctl.text import listed
 
 SYNCS_MAX = 3
 """How often a replica may begin to copy its primary before that counts as in vain."""
+
+
+class BystanderError(CtlError):
+    """Another node's process has ended, which says nothing about the new program."""
 
 
 def next_server(cluster: LocalCluster, wanted: str | None) -> tuple[str, ...]:
@@ -179,6 +184,9 @@ class _Turn:
         try:
             await self._start(step.server, step.after, files)
             await self._until_believed(hearing)
+        except BystanderError:
+            files.forget()
+            raise
         except CtlError as error:
             await self._put_back(error, files)
         files.forget()
@@ -233,6 +241,8 @@ class _Turn:
             files.bring_back()
             await self._start(step.former, step.before, files)
             await self._until_believed(hearing)
+        except BystanderError:
+            pass  # this node works again; `resume` names the other one
         except CtlError as error:
             raise CtlError(
                 f"{self._name} does not work with {name}: {why.text}; nor does it come back with"
@@ -268,13 +278,27 @@ class _Turn:
         return (await gather_only(self._site.fleet, addresses)).views
 
     async def _until_well(self) -> ClusterSnapshot:
-        return await self._until(lambda snapshot: unwell(snapshot, self._count), 0)
+        return await self._until(self._unwell, 0)
+
+    def _unwell(self, snapshot: ClusterSnapshot) -> str:
+        """As `unwell`. Raises BystanderError if this node works and another local one has exited: waiting
+        would not bring that back.
+        """
+        cluster, own = self._site.local, snapshot.member(self._step.node)
+        works = own is not None and own.reachable and (own.is_primary or own.link_state == "up")
+        if cluster is not None and works and self._step.server:
+            cluster, _ = self._local()
+            silent = {member.name for member in snapshot.members if not member.reachable}
+            exited = (str(cluster.address(node)) for node in cluster.nodes if not node.running)
+            if down := [name for name in exited if name in silent]:
+                raise BystanderError(
+                    f"{listed(down, 'is')} not running", "Start it with `ctl cluster start` first."
+                )
+        return unwell(snapshot, self._count)
 
     async def _until_believed(self, hearing: Hearing) -> None:
         def missing(snapshot: ClusterSnapshot) -> str | None:
-            return (
-                hearing.unmet(snapshot) or unwell(snapshot, self._count) or lacking(snapshot, self._step.node)
-            )
+            return hearing.unmet(snapshot) or lacking(snapshot, self._step.node) or self._unwell(snapshot)
 
         await self._until(missing, STEADY_S)
 

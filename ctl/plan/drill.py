@@ -92,7 +92,7 @@ def _plan(
     *,
     by_sentinels: bool,
 ) -> Drill:
-    demand_health(snapshot, "A drill begins with a healthy one")
+    demand_health(snapshot, "A drill needs a healthy cluster")
     lasts_s = duration_s if duration_s is not None else max(SHORTEST_S, TIMEOUTS * node_timeout_ms / 1000)
     named = [find_one(snapshot, name) for name in nodes]
     everybody = (snapshot.members,)

@@ -11,6 +11,7 @@ from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import count
 
 
 def demand_health(snapshot: ClusterSnapshot, why: str) -> None:
@@ -68,7 +69,7 @@ def plan_upgrade(
     allow_outage: bool,
 ) -> Upgrade:
     """`settings` are `save` and `appendonly` by node id. Raises PlanError."""
-    demand_health(snapshot, "An upgrade begins with a healthy one")
+    demand_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
     if twice := next((member for member in named if named.count(member) > 1), None):
         raise ArgumentError(f"{twice.name} is named twice")
@@ -84,6 +85,14 @@ def plan_upgrade(
     if alone and not allow_outage:
         raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")
     return Upgrade(tuple(members), tuple(f"{outage(member)}." for member in alone))
+
+
+def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
+    """A sentence about nodes that report the new version already. Their files may be newer all the same."""
+    same = [member.name for member in upgrade.members if program.name and member.server == program.name]
+    if not same:
+        return ()
+    return (f"{count(len(same), 'node', 'runs')} {program.name} already, and will be restarted anyway.",)
 
 
 def refuse_mix(snapshot: ClusterSnapshot, program: Program) -> None:

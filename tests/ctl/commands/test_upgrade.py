@@ -134,6 +134,23 @@ def test_one_that_fails_half_way_leaves_a_way_on_and_a_way_back(
     assert servers(ctl) == {"shoal": 6}
 
 
+def test_another_node_that_dies_is_named_and_the_new_version_is_not_blamed(
+    ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str]
+) -> None:
+    port = free_run(4)
+    ctl("create", "--nodes", "4", "--base-port", str(port))
+    nodes = ctl.json("status")["nodes"]
+    first, other = [int(node["address"].rpartition(":")[2]) for node in nodes if node["role"] == "replica"]
+    [pid] = [node.process.pid for node in ctl.cluster.nodes if node.port == other]
+    said = ctl("upgrade", str(first), "--server", tripping(f"kill -9 {pid}", first), "--yes", status=1)
+    assert f"ctl: 127.0.0.1:{other} is not running" in said
+    assert "`ctl cluster start`" in said
+    ctl("start")
+    ctl("resume", "--yes")
+    assert servers(ctl) == {"redis": 1, "shoal": 3}
+    assert "already, and will be restarted anyway" in ctl("upgrade", "--server", "shoal", "--dry-run")
+
+
 def test_what_the_other_cannot_read_is_named_before_anything_begins(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -255,3 +272,4 @@ def test_a_command_that_does_not_restart_ends_it(
     said = ctl(*where, "--restart-command", command, status=1)
     assert ("no new process answers" if command == "true" else "failed with status 3") in said
     assert "0 of 3 nodes are upgraded" in said
+    assert f"`ctl cluster rollback --addr 127.0.0.1:{port}`" in said
