@@ -27,14 +27,14 @@ from ctl.render import machine
 from ctl.render.console import say
 from ctl.render.words import plural
 
-EMPTY = "their keys were in memory alone. `ctl cluster call save` writes them, before the files are copied."
+EMPTY = "their keys were only in memory. `ctl cluster call save` writes them, before the files are copied."
 
 
 @click.command("adopt-copy", cls=Verb, example="ctl cluster adopt-copy --dir data/staging")
 @click.argument("folders", nargs=-1, metavar="[FOLDER]...", type=click.Path(exists=True, path_type=Path))
 @click.option("--base-port", type=int, help="First port.  [default: as before, or where ports are free]")
 @click.option("--host", help="Address that the nodes listen on.  [default: as before]")
-@click.option("--name", help="With FOLDERs on several machines: the same word on each.")
+@click.option("--name", help="With FOLDERs on several machines: the same name on each.")
 @directory_option
 @yes_option
 @json_option

@@ -324,7 +324,7 @@ def refuse_unfinished(cluster: LocalCluster) -> None:
     if cluster.phase == "failed":
         raise CtlError(
             f"the cluster in {cluster.directory} was never finished: its creation failed",
-            f"`{cluster.program} create` begins anew, `{cluster.program} destroy` removes it; its logs are "
+            f"`{cluster.program} create` starts again, `{cluster.program} destroy` removes it; its logs are "
             f"{cluster.directory}/*/node.log.",
         )
 

@@ -154,4 +154,4 @@ def _rename(old: LocalCluster, new: LocalCluster) -> None:
         for _, between, home in moving:
             between.rename(home)
     except OSError as error:
-        raise CtlError(f"cannot rename {error.filename}: {error.strerror}", "Copy it anew.") from error
+        raise CtlError(f"cannot rename {error.filename}: {error.strerror}", "Copy it again.") from error

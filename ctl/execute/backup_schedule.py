@@ -129,7 +129,7 @@ async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[st
                 await fleet.call(node, "CONFIG", "SET", "cluster-last-backup", value)
             except ReplyError as error:
                 if error.code in ("NOPERM", "NOAUTH"):
-                    refusals.append(f"{node} may not be told of the backup: {error.text}")
+                    refusals.append(f"{node} may not record the backup: {error.text}")
             except LinkError:
                 return  # it is down, and others know
 

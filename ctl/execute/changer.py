@@ -125,7 +125,7 @@ class Changer:
     def run(self, number: int) -> None:
         """Begins what was planned under that number. Raises CtlError when somebody has planned since."""
         if number != self._planned or self._planning.locked() or not self._plan.exists():
-            raise CtlError("this plan is not the latest", "Make it anew.")
+            raise CtlError("this plan is not the latest", "Make the plan again.")
         self._begin(["apply", "--yes", "--json", str(self._plan)], "apply")
 
     def resume(self) -> None:
@@ -145,7 +145,7 @@ class Changer:
 
     def _refuse_a_second(self) -> None:
         if self.running is not None:
-            raise CtlError(f"`ctl cluster {self.running}` is still at work", "One change after the other.")
+            raise CtlError(f"`ctl cluster {self.running}` is still running", "One change after the other.")
 
     def _begin(self, words: list[str], told: str) -> None:
         self._refuse_a_second()
@@ -205,4 +205,7 @@ def document_of(printed: bytes) -> Mapping[str, Any]:
         document = None
     if isinstance(document, dict):
         return document
-    return {"error": "it ended without a word", "hint": "Its messages are in the terminal of the dashboard."}
+    return {
+        "error": "it exited without a message",
+        "hint": "Its messages are in the terminal of the dashboard.",
+    }

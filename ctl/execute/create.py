@@ -114,7 +114,7 @@ def refuse_existing(directory: Path) -> None:
     if existing.phase != "ready":
         raise CtlError(
             f"a creation in {directory} has not ended: {running} run",
-            f"If no other ctl is at work, `{existing.program} destroy` stops them. Then create again.",
+            f"If no other ctl is running, `{existing.program} destroy` stops them. Then create again.",
         )
     raise CtlError(
         f"{directory} holds {existing.kind} already ({running} running)",

@@ -24,7 +24,7 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
 
 COUNT_AT_ONCE = 1000
-SLOTS_AT_ONCE = 1024  # whose figures take a node less than a millisecond
+SLOTS_AT_ONCE = 512  # whose figures take a node less than a millisecond, on a slow machine too
 MANY_SLOTS = 32
 """From here on they are asked for together."""
 SAMPLE_SLOTS = 200

@@ -160,7 +160,7 @@ def hint_for(reason: str, program: str = "ctl cluster") -> str:
     if reason == "connection refused":
         return f"Is it running? `{program} start` starts the nodes of a local cluster."
     if reason.startswith("TLS handshake failed"):
-        return "--cacert names the authority to trust, --sni the name to check; --tls is for TLS ports alone."
+        return "--cacert names the authority to trust, --sni the name to check; --tls is only for TLS ports."
     if "alert" in reason and "certificate" in reason:
         return "Give a certificate that it accepts: --cert and --key."
     if reason == "closed the connection":

@@ -197,7 +197,9 @@ async def reopen(credentials: Credentials, node: Address) -> tuple[Address, ...]
         await writes.reopen()
     if writes.unsure:
         names = ", ".join(map(str, sorted(writes.unsure)))
-        raise UnreachableError(f"{names} could not be told, and may still refuse writes", "Try again later.")
+        raise UnreachableError(
+            f"{names} could not be reached, and may still refuse writes", "Try again later."
+        )
     return primaries
 
 

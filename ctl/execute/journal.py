@@ -116,7 +116,7 @@ class Journal:
         except BlockingIOError:
             os.close(descriptor)
             raise CtlError(
-                f"another ctl is at work on this {found.change.verb}", f"Its journal is {found.path}."
+                f"another ctl is running on this {found.change.verb}", f"Its journal is {found.path}."
             ) from None
         # A line that was cut off is not to become the beginning of the next one.
         os.ftruncate(descriptor, found.path.read_bytes().rfind(b"\n") + 1)

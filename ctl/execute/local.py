@@ -378,7 +378,7 @@ def refuse_copy(cluster: LocalCluster) -> None:
     adopt = "" if cluster.watched else f"`ctl cluster adopt-copy {where}` makes a cluster of its own of it. "
     raise CtlError(
         f"{cluster.directory} is a copy of {cluster.copied_from}, with the IDs and ports of its nodes",
-        f"{adopt}`{cluster.program} destroy {where}` removes the copy alone.",
+        f"{adopt}`{cluster.program} destroy {where}` removes only the copy.",
     )
 
 

@@ -46,7 +46,7 @@ MARK = "shoal-ctl-lock"
 
 
 class LockedError(CtlError):
-    """Another ctl is at work."""
+    """Another ctl is running."""
 
 
 class LockLostError(CtlError):
@@ -187,7 +187,7 @@ class Lock:
                 await self._place.call("DEL")
 
 
-_LOST_HINT = "Stopped before the next step. Wait until no other ctl is at work."
+_LOST_HINT = "Stopped before the next step. Wait until no other ctl is running."
 
 
 class KeyPlace:
@@ -251,7 +251,7 @@ async def locked(
     *,
     lease_s: float | None = None,
 ) -> AsyncIterator[Lock]:
-    """Holds the lock. Raises LockedError when another ctl is at work, CtlError where it cannot be taken.
+    """Holds the lock. Raises LockedError when another ctl is running, CtlError where it cannot be taken.
 
     It is kept until the block ends, in a task that a cancellation from outside does not reach, so that what
     is finished in a shield is still under the lock.
@@ -292,10 +292,10 @@ async def _acquire(place: KeyPlace, owner: Owner, on_wait: Callable[[str], None]
         prolonged = 0 <= left_ms < ms
         if prolonged or trio.current_time() > deadline:
             raise LockedError(
-                f"another ctl is at work here: {holder.verb}, by {holder.who}",
+                f"another ctl is running here: {holder.verb}, by {holder.who}",
                 "Wait for it or stop it. Its lock then expires.",
             )
-        on_wait(f"the lock of {holder.who} is not prolonged, it ends in {ms / 1000:.0f} s")
+        on_wait(f"the lock of {holder.who} is not being renewed, it ends in {ms / 1000:.0f} s")
         left_ms = ms
         await trio.sleep(LOOK_EVERY_S)
 

@@ -91,7 +91,7 @@ class _Turn:
         snapshot = await self._site.look()
         member = snapshot.member(self._step.node)
         if member is None:
-            raise CtlError(f"{self._name} is no longer a member", "Make the plan anew.")
+            raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
         users: Users = {}
         if member.view is not None:
             if self._has_it(member):

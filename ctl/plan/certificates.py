@@ -53,7 +53,7 @@ def plan_certificates(
     if any(settings.get("tls-ca-cert-dir") for settings in current.values()):
         raise PlanError(
             "the nodes take authorities from a directory (tls-ca-cert-dir)",
-            "Put the new one there, too, and change the certificates alone: leave --new-cacert out.",
+            "Put the new one there, too, and change only the certificates: leave --new-cacert out.",
         )
     between = {node: {**settings, AUTHORITY: both} for node, settings in current.items()}
     shown = any(settings.get("tls-auth-clients") != "no" for settings in current.values())

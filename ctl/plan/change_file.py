@@ -115,7 +115,7 @@ def change_of(document: object) -> Change:
 
 
 def damaged(why: str) -> PlanError:
-    return PlanError(f"the plan is damaged: {why}", "Make it anew with --out.")
+    return PlanError(f"the plan is damaged: {why}", "Make it again with --out.")
 
 
 def _slots(ranges: list[list[int]]) -> SlotSet:

@@ -168,7 +168,7 @@ def _ownership(inspection: Inspection, slot: int) -> list[Statement]:
             if node_id
         ]
         text = f"Slot {slot} has no owner; commands for its keys are refused."
-        action = "`ctl cluster fix --cover-uncovered` gives it to somebody"
+        action = "`ctl cluster fix --cover-uncovered` assigns it to a primary"
         return [Statement(text, (*blamed, action), "bad")]
     statements = [
         Statement(

@@ -45,7 +45,7 @@ def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, i
 
 
 def _identity(inspection: Inspection, member: Member) -> Iterator[Statement]:
-    source = "its own word" if member.view else "what the others know of it"
+    source = "its own report" if member.view else "what the others know of it"
     evidence = (f"node id {member.node_id}", f"{source} (CLUSTER NODES)")
     if member.is_primary:
         what = f"a primary with {count(len(member.line.slots), 'slot')}"
@@ -54,7 +54,7 @@ def _identity(inspection: Inspection, member: Member) -> Iterator[Statement]:
         yield Statement(f"{member.name} is {what}{slots}{epoch}.", evidence)
         return
     primary = inspection.snapshot.member(member.line.primary_id or "")
-    whose = primary.name if primary else f"{(member.line.primary_id or '')[:8]}, which nobody knows"
+    whose = primary.name if primary else f"{(member.line.primary_id or '')[:8]}, which no node knows"
     yield Statement(f"{member.name} is a replica of {whose}.", evidence)
 
 

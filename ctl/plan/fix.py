@@ -216,7 +216,7 @@ class _Planner:
         if losers:
             self._leave(
                 "disputed-slots",
-                f"{names(claims)} claim slot {slot} and hold keys of it; whoever yields may delete its own",
+                f"{names(claims)} claim slot {slot} and hold keys of it; the loser may delete its own",
                 "Back up the keys of one of them first, then CLUSTER DELSLOTS there.",
                 SlotSet([slot]),
             )
@@ -319,7 +319,7 @@ class _Planner:
             for start in range(0, len(empty), share or 1):
                 least = min(primaries, key=lambda member: load[member])
                 part = empty[start : start + share]
-                groups.setdefault((least, "nobody holds keys of them"), []).extend(part)
+                groups.setdefault((least, "no node has keys in them"), []).extend(part)
                 load[least] += len(part)
         return [self._settle(owner.node_id, slots, reason) for (owner, reason), slots in groups.items()]
 
@@ -394,7 +394,7 @@ class _Planner:
                 else ""
             )
             yield f"{member.name} is forgotten permanently{lost}."
-        if any(step.reason == "nobody holds keys of them" for step in settles):
+        if any(step.reason == "no node has keys in them" for step in settles):
             yield (
                 "Slots that nobody holds keys of become writable; should their old owner return, clients"
                 " cannot reach its keys of them, and redis-server and valkey-server delete them."

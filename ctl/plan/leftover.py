@@ -26,7 +26,7 @@ def plan_leftover(snapshot: ClusterSnapshot) -> Change | None:
             pairs.setdefault(slot, set()).add((source, me.node_id))
     if unclear := SlotSet(slot for slot, ends in pairs.items() if len(ends) > 1):
         raise PlanError(
-            f"slots {unclear} are open between more than two nodes, so it cannot be told where they belong",
+            f"slots {unclear} are open between more than two nodes, so their owner is unclear",
             "`ctl cluster fix` looks where their keys are.",
         )
     moves: dict[tuple[str, str], list[int]] = {}

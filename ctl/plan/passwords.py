@@ -294,7 +294,7 @@ def risks_of_rotation(
         risks.append(f"{names} not answer. The old password stays until all have the new one.")
     if any(holding.logins is None for holding in holdings.values()):
         risks.append(
-            "Redis and Valkey do not tell which password a client has used. Give all clients the new one "
+            "Redis and Valkey do not report which password a client used. Give all clients the new one "
             "before the old one goes: if a node then refuses somebody within "
             f"{quiet_s:g} s, ctl brings the old password back and names the client."
         )

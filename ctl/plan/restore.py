@@ -43,7 +43,7 @@ class Databases:
     def limit(self) -> str:
         """Why there may be no place, as the end of a sentence."""
         if self.count == 1:
-            return "and a cluster has database 0 alone, unless its nodes have cluster-databases"
+            return "and a cluster has only database 0, unless its nodes have cluster-databases"
         return f"and the cluster has {self.count} (cluster-databases)"
 
 

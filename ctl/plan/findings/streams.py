@@ -32,8 +32,8 @@ def stream_errors(inspection: Inspection) -> Iterator[Finding]:
                 "warning",
                 "stream-error",
                 f"{replica.name} cannot apply a command of its primary: {error}",
-                "It lacks what was written since, and does not take over by itself. It copies all data anew,"
-                " less and less often while that does not help.",
+                "It lacks what was written since, and does not take over by itself. It repeats a full"
+                " synchronisation, at growing intervals.",
                 (replica.node_id,),
                 _way_out(error),
             )

@@ -32,7 +32,7 @@ def _servers(snapshot: SentinelSnapshot, servers: int) -> Iterator[str]:
         if member.failed_by or member.suspected_by:
             yield f"{member.name} is considered down"
         if (member.view.info.get("role") == "master") is not (member is primary):
-            yield f"{member.name} has not been told its role"
+            yield f"{member.name} has not been given its role"
         if member is not primary and member.line.primary_id != primary.node_id:
             yield f"{member.name} does not follow {primary.name} yet"
         if member is not primary and member.link_state != "up":

@@ -22,8 +22,8 @@ function failover({ node, at_s, took_ms, phases }) {
   return make(
     "li",
     {},
-    make("p", {}, make("time", {}, clock(at_s)), ` ${node} was promoted, ${millis(took_ms)} after the first sign`),
+    make("p", {}, make("time", {}, clock(at_s)), ` ${node} was promoted, ${millis(took_ms)} after the failure was noticed`),
     line,
-    make("ol", { class: "plain phases", "aria-label": "Milliseconds after the first sign" }, ...told),
+    make("ol", { class: "plain phases", "aria-label": "Milliseconds after the failure was noticed" }, ...told),
   );
 }

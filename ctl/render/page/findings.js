@@ -18,10 +18,11 @@ export class Findings {
   show(findings) {
     const before = this.items;
     this.items = new Map();
+    const gravest = findings.find((each) => each.severity !== "info" && !each.advice);
     const items = findings.map((each) => {
       let name = `${each.code} ${each.nodes}`;
       while (this.items.has(name)) name += " again";
-      const item = before.get(name) ?? blank();
+      const item = before.get(name) ?? blank(each === gravest);
       this.items.set(name, item);
       fill(item, each);
       return item.element;
@@ -37,8 +38,10 @@ export class Findings {
   }
 }
 
-function blank() {
+// The gravest problem comes opened, so that what to type is in sight.
+function blank(open) {
   const [summary, details] = [make("summary"), make("details")];
+  details.open = open;
   return { summary, details, element: make("li", {}, details), told: null };
 }
 

@@ -26,7 +26,7 @@ function hotKeys(closer) {
   const costly = closer.costly_keys.filter((each) => each.cpu_percent);
   if (costly.length)
     return ranked("Hot keys", costly, (each) => each.key, (each) => `${percent(each.cpu_percent)} of a core`, (each) => each.cpu_percent, "");
-  const note = closer.hot_keys.length ? "" : "None is in use, or the nodes cannot track keys.";
+  const note = closer.hot_keys.length ? "" : "No keys are being used, or the nodes cannot track them.";
   return ranked("Hot keys", closer.hot_keys, (each) => each.key, (each) => `used ${each.frequency} of 255`, (each) => each.frequency, note);
 }
 

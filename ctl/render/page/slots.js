@@ -100,7 +100,7 @@ export class SlotBand {
     const owner = slot === null ? null : this.owners[slot];
     const words = slot === null ? "" : `slot ${slot}: ${owner === null ? "no owner" : this.names.get(owner)}${this.open[slot] ? ", open" : ""}`;
     const marks = this.open.includes(1) ? "Marked below: slots that are under way. Above: slots that have just arrived." : "";
-    const help = "Point at a slot, or go there with the arrow keys, to see whose it is.";
+    const help = "Point at a slot, or use the arrow keys, to see its owner.";
     set(this.note, { textContent: words || marks || help });
     this.canvas.setAttribute("aria-valuenow", slot ?? 0);
     this.canvas.setAttribute("aria-valuetext", words || "no slot chosen");

@@ -207,7 +207,7 @@ def test_a_time_out_stops_what_was_started(
     for verb in ("start", "status", "check"):
         told = ctl(verb, status=1)
         assert "was never finished: its creation failed" in told
-        assert "`ctl cluster create` begins anew" in told
+        assert "`ctl cluster create` starts again" in told
     assert "6 nodes removed" in ctl("destroy", "--yes")
 
 

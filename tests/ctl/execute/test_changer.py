@@ -101,7 +101,7 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
     with pytest.raises(CtlError, match="not the latest"):
         changer.run(first)
     changer.run(number)
-    with pytest.raises(CtlError, match="still at work"):
+    with pytest.raises(CtlError, match="still running"):
         changer.resume()
     with trio.fail_after(60):
         while not (tmp_path / "plan.json.begun").exists():
@@ -124,7 +124,7 @@ async def test_a_change_that_ends_without_a_word_is_told_so(nursery: trio.Nurser
         while changer.running:
             await trio.sleep(0.01)
     assert changer.outcome is not None
-    assert changer.outcome.document["error"] == "it ended without a word"
+    assert changer.outcome.document["error"] == "it exited without a message"
 
 
 @pytest.mark.usefixtures("stand_in")

@@ -63,7 +63,7 @@ async def test_the_lock_of_a_ctl_that_was_killed_ends_by_itself(three: Any) -> N
     started = trio.current_time()
     async with locked(Credentials(), tuple(three.addresses), "resume", waited.append, lease_s=2.0):
         assert trio.current_time() - started > 0.2
-    assert "is not prolonged" in waited[0]
+    assert "is not being renewed" in waited[0]
 
 
 async def test_it_waits_while_the_cluster_is_down_for_a_moment(three: Any) -> None:

@@ -155,7 +155,7 @@ def test_other_databases_are_refused(clusters: Any) -> None:
     said = refusal(
         lambda: plan_restore(manifest(databases={"0": 1, "3": 2}), snapshot, "refuse", 0, Databases(None))
     )
-    assert "database 3, and a cluster has database 0 alone" in said
+    assert "database 3, and a cluster has only database 0" in said
     there = manifest(databases={"0": 1, "3": 2})
     assert plan_restore(there, snapshot, "replace", 0, Databases(None, 4)).risks
     said = refusal(lambda: plan_restore(there, snapshot, "replace", 0, Databases(None, 3)))

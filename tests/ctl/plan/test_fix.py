@@ -194,7 +194,7 @@ def test_a_slot_that_two_claim_goes_to_the_larger_epoch_only_if_the_other_has_no
     assert step.node == clusters.node_id("b")
     diagnosis = diagnose(clusters, snapshot, a={5461: 1}, b={5461: 1})
     assert diagnosis.change.steps == ()
-    assert "whoever yields may delete its own" in diagnosis.left[0].text
+    assert "the loser may delete its own" in diagnosis.left[0].text
 
 
 def test_strangers_are_introduced_once(clusters: Any) -> None:

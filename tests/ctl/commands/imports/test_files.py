@@ -169,7 +169,7 @@ def test_databases_in_an_append_only_file_are_chosen(written: Any, target: Any) 
         three.set("three", 3)
         three.incr("three")
     folder = str(source.directory / "appendonlydir")
-    assert "keys in database 3, and a cluster has database 0 alone" in target("import", folder, status=1)
+    assert "keys in database 3, and a cluster has only database 0" in target("import", folder, status=1)
     done = target.json("import", folder, "--yes", "--db", "0")
     assert "Not imported: 2 commands in database 3." in done["notes"]
     assert in_cluster(target) == values(source)

@@ -86,7 +86,7 @@ def test_a_write_to_another_database_ends_following(start: Any, target: Any) -> 
             three.set("three", 3)
 
     said = following(source, target, write, status=1)
-    assert "the source received SET in database 3, and a cluster has database 0 alone" in said
+    assert "the source received SET in database 3, and a cluster has only database 0" in said
     assert "--db N" in said
 
 

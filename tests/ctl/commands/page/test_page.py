@@ -54,6 +54,16 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     assert ctl("status").startswith("cluster ok · ")
 
 
+def test_what_to_type_for_a_dead_node_is_in_sight(
+    ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
+) -> None:
+    port = free_run(2)
+    ctl("create", "--base-port", str(port), "--nodes", "2", "--timeout", "120")
+    ctl("stop", str(port + 1))
+    browser.open(dashboard("--dir", str(ctl.directory), "--interval", "0.2"))
+    browser.until("document.querySelector('#findings details[open] button.copy')?.innerText.includes('ctl ')")
+
+
 def test_it_tells_how_old_the_last_backup_is(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:

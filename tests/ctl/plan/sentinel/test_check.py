@@ -27,7 +27,7 @@ def test_what_is_well_has_no_findings(watched: Any) -> None:
     [
         ({"infos": {0: None}}, "no-primary", "10.0.0.1:6379 does not answer: connection refused"),
         ({"infos": {1: None}}, "unreachable", "10.0.0.2:6379 does not answer: connection refused"),
-        ({"infos": {1: {"role": "master"}}}, "second-primary", "10.0.0.2:6379 has not been told its role"),
+        ({"infos": {1: {"role": "master"}}}, "second-primary", "10.0.0.2:6379 has not been given its role"),
         ({"infos": {1: {"master_link_status": "down"}}}, "link-down", "10.0.0.2:6379 is still synchronising"),
         ({"sentinels": {1: {"quorum_problem": "NOQUORUM too few"}}}, "no-quorum",
          "sentinel 10.0.0.2:26379 sees no quorum"),
