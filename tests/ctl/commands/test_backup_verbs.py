@@ -392,7 +392,7 @@ def test_files_are_imported(server: Redis, target: Any, tmp_path: Path) -> None:
         assert contents(client) == before
     cut = tmp_path / "cut.rdb"
     cut.write_bytes(rdb.read_bytes()[:-40])
-    assert "the data ends" in target("import", str(cut), "--yes", "--replace", status=1)
+    assert "is truncated" in target("import", str(cut), "--yes", "--replace", status=1)
     aof = tmp_path / "tail.aof"
     aof.write_bytes(
         b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*5\r\n$4\r\nMSET\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\n2\r\n"
