@@ -9,7 +9,7 @@ Source: https://redis.io/commands/client-pause/
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from itertools import count
 
 from node.base.clock import Clock
@@ -113,6 +113,10 @@ class Clients:
         if not held:
             return None
         return Pause(max(p.until_ms for p in held), any(p.all_commands for p in held))
+
+    def pauses(self) -> Mapping[str, Pause]:
+        """By their reasons."""
+        return self._pauses
 
     def postpone(self, session: Session) -> Block:
         """The block of a request that must wait for the end of the pause; it is run again then."""

@@ -25,6 +25,11 @@ cdef str _text(timeval time):
     return text[:snprintf(text, sizeof(text), b"%ld.%06ld", time.tv_sec, time.tv_usec)].decode("ascii")
 
 
+cdef timeval _sum(timeval one, timeval other) noexcept:
+    cdef long micros = one.tv_usec + other.tv_usec
+    return timeval(one.tv_sec + other.tv_sec + micros // 1000000, micros % 1000000)
+
+
 def fields() -> list[tuple[str, str]]:
     """INFO cpu."""
     cdef rusage own, of_children, of_thread
@@ -38,4 +43,5 @@ def fields() -> list[tuple[str, str]]:
         ("used_cpu_user_children", _text(of_children.ru_utime)),
         ("used_cpu_sys_main_thread", _text(of_thread.ru_stime)),
         ("used_cpu_user_main_thread", _text(of_thread.ru_utime)),
+        ("used_active_time_main_thread", _text(_sum(of_thread.ru_stime, of_thread.ru_utime))),  # it never spins
     ]

@@ -8,6 +8,7 @@ class Totals:
     expired_keys: int
     expired_fields: int
     stale_percent: float
+    stale_hashes_percent: float
 
     def __init__(self, databases: Sequence[Keyspace]) -> None: ...
     def add_up(self) -> None: ...

@@ -42,18 +42,20 @@ cdef int64_t _now_ms() noexcept:
 
 
 cdef class Totals:
-    """Sums, as the last `add_up` found them. Of 100 keys with a time to live `stale_percent` are over and still there."""
+    """Sums, as the last `add_up` found them. Of 100 keys with a time to live `stale_percent` are over and still there; of 100
+    hashes whose fields expire, `stale_hashes_percent` have such a field.
+    """
 
     cdef list _databases
     cdef readonly int64_t hits, misses, expired_keys, expired_fields
-    cdef readonly double stale_percent
+    cdef readonly double stale_percent, stale_hashes_percent
 
     def __init__(self, list databases not None):
         self._databases = databases
 
     def add_up(self) -> None:
         cdef int64_t now_ms = _now_ms()
-        cdef int64_t looked_at = 0, over = 0
+        cdef int64_t looked_at = 0, over = 0, hashes = 0, hashes_over = 0
         cdef Keyspace each
         cdef Sample sample
         self.hits = self.misses = self.expired_keys = self.expired_fields = 0
@@ -66,7 +68,11 @@ cdef class Totals:
                 sample = _sample(each.deadlines, now_ms)
                 looked_at += sample.looked_at
                 over += sample.over
+                sample = _sample(each.field_deadlines, now_ms)
+                hashes += sample.looked_at
+                hashes_over += sample.over
         self.stale_percent = 100.0 * over / max(1, looked_at)
+        self.stale_hashes_percent = 100.0 * hashes_over / max(1, hashes)
 
     def keyspace(self) -> list[tuple[str, str]]:
         """INFO keyspace."""
