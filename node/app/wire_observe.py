@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from node.app.parts import Parts
 from node.app.wire_aof import aof_fields, running_aof_fields
 from node.base.guards import Guard
+from node.clients.pause_info import PauseInfo
 from node.cluster.views import backup_info, copies_info, links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
@@ -70,6 +71,8 @@ def _tell_in_info(parts: Parts) -> None:
         lambda: len(parts.replication.stream.backlog or ()),
     )
     add_sections(info, observed)
+    info.add("server", {"clients_hz": lambda: 1000 // parts.cron.round_ms})
+    info.add("clients", PauseInfo(parts.clients, parts.clock).fields())
     info.add("clients", parts.transactions.info())
     info.add("clients", parts.tracking.info_clients())
     info.add("clients", parts.pubsub.info_clients())
@@ -97,12 +100,24 @@ def _tell_in_info(parts: Parts) -> None:
     info.add("hotkeys", parts.hot_keys.info)
     info.add("tls", parts.tls.info)
     info.add("keysizes", parts.key_sizes.fields)
+    info.add("cluster_info", lambda: _cluster_info(parts).items())
+    info.add("scriptingengines", lambda: _engines(parts.scripting.memory_bytes()))
     _tell_of_threads(info, parts.reactor.io_threads, parts.stats, clients)
     _tell_of_cluster(info, parts.cluster, parts.migrations)
     add_never(info)
     if (sentinels := parts.sentinels) is not None:
         info.add("sentinel", sentinels.info)
         info.tell_only("server", "clients", "stats", "cpu", "sentinel")
+
+
+def _engines(used_bytes: int) -> Fields:
+    """Lua is the only one, and no module: there is no interface that has a version or takes memory."""
+    return [
+        ("engines_count", 1),
+        ("engines_total_used_memory", used_bytes),
+        ("engines_total_memory_overhead", 0),
+        ("engine_0", f"name=LUA,module=built-in,abi_version=0,used_memory={used_bytes},memory_overhead=0"),
+    ]
 
 
 def _tell_of_threads(info: Info, threads: IoThreads | None, stats: Stats, clients: ClientsSurvey) -> None:
@@ -146,8 +161,11 @@ def _tell_of_cluster(info: Info, cluster: Cluster | None, migrations: Migrations
                 "mem_cluster_slot_migration_output_buffer": 0,
                 "mem_cluster_slot_migration_input_buffer": 0,
                 "mem_cluster_slot_migration_input_buffer_peak": 0,
+                "mem_cluster_slot_import": 0,
+                "mem_cluster_slot_export": 0,
             },
         )
+        info.add("persistence", {"slot_migration_fork_in_progress": 0})
         return
     info.add("clients", {"cluster_connections": lambda: len(links(cluster))})
     info.add(
@@ -157,7 +175,12 @@ def _tell_of_cluster(info: Info, cluster: Cluster | None, migrations: Migrations
             "mem_cluster_slot_migration_output_buffer": migrations.source.unsent_bytes,
             "mem_cluster_slot_migration_input_buffer": migrations.target.changes_bytes,
             "mem_cluster_slot_migration_input_buffer_peak": Of(migrations.target, "longest_changes_bytes"),
+            "mem_cluster_slot_import": migrations.target.changes_bytes,  # Valkey's names for them
+            "mem_cluster_slot_export": migrations.source.unsent_bytes,
         },
+    )
+    info.add(
+        "persistence", {"slot_migration_fork_in_progress": Of(migrations.source.snapshotter, "has_child")}
     )
     info.add("stats", migrations.info())
     info.add("cluster", lambda: copies_info(cluster))

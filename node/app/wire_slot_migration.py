@@ -55,6 +55,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
         feed,
         Snapshotter(parts.log, databases, feed, lambda: snapshots.may_fork, snapshots.fork_writer),
         SourceDeps(
+            stats=parts.stats,
             watchers=after.watchers,
             settle=settle,
             after=later,
@@ -74,6 +75,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
         parts.slot_cleanup,
         peers,
         TargetDeps(
+            stats=parts.stats,
             propagate=after.propagate,
             watchers=after.watchers,
             settle=settle,

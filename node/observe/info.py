@@ -48,11 +48,18 @@ _ORDER = (
     "errorstats",
     "latencystats",
     "cluster",
+    "cluster_info",
+    "scriptingengines",
     "keyspace",
     "keysizes",
 )
-_TITLES = {"cpu": "CPU", "tls": "TLS"}
-_ONLY_WHEN_ASKED = frozenset(("commandstats", "latencystats", "tls"))
+_TITLES = {
+    "cpu": "CPU",
+    "tls": "TLS",
+    "cluster_info": "Cluster Info",
+    "scriptingengines": "Scripting Engines",
+}
+_ONLY_WHEN_ASKED = frozenset(("commandstats", "latencystats", "tls", "cluster_info", "scriptingengines"))
 _ONLY_WHEN_NAMED = frozenset(("keysizes",))
 """Not even with everything: they take time."""
 _EVERYTHING = frozenset((b"all", b"everything"))

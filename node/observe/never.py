@@ -12,14 +12,16 @@ from node.observe.info import Info
 _FIELDS = {
     "memory": (
         "allocator_muzzy mem_replica_full_sync_buffer mem_clients_normal_shared mem_clients_normal_unshared "
-        "mem_overhead_db_hashtable_rehashing"
+        "mem_overhead_db_hashtable_rehashing mem_replicas_repl_buffer"
     ),
     "persistence": "module_fork_in_progress module_fork_last_cow_size",
     "stats": (
         "slave_expires_tracked_keys active_defrag_hits active_defrag_misses active_defrag_key_hits "
         "active_defrag_key_misses total_active_defrag_time current_active_defrag_time "
-        "dump_payload_sanitizations reply_buffer_shrinks reply_buffer_expands"
+        "dump_payload_sanitizations reply_buffer_shrinks reply_buffer_expands "
+        "io_threaded_freed_objects io_threaded_accept_processed io_threaded_poll_processed"
     ),
+    "replication": "replicas_waiting_psync",
 }
 
 

@@ -13,7 +13,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
-from node.base.version import REDIS_VERSION, SHOAL_VERSION
+from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
 from node.compiled import cpu_times
 from node.compiled.totals import Totals
 from node.config import table as directives
@@ -35,6 +35,8 @@ _COMPILER = re.search(r"GCC ([0-9.]+)", platform.python_compiler())
 _PROGRAM = {
     "redis_version": REDIS_VERSION,
     "server_name": "shoal",
+    "valkey_version": VALKEY_VERSION,
+    "valkey_release_stage": "ga",  # of that version
     "shoal_version": SHOAL_VERSION,
     "shoal_data_plane": "compiled",
     "redis_git_sha1": "00000000",
@@ -242,6 +244,7 @@ def _keys(totals: Totals) -> Sources:
         "expired_subkeys": Of(totals, "expired_fields"),
         "expired_fields": Of(totals, "expired_fields"),  # Valkey's name for them
         "expired_stale_perc": Of(totals, "stale_percent"),
+        "expired_keys_with_volatile_items_stale_perc": Of(totals, "stale_hashes_percent"),
     }
 
 
@@ -254,6 +257,8 @@ def _stats(stats: Stats) -> Sources:
         "total_net_output_bytes": lambda: stats.output_bytes + stats.replication_output_bytes,
         "total_net_repl_input_bytes": Of(stats, "replication_input_bytes"),
         "total_net_repl_output_bytes": Of(stats, "replication_output_bytes"),
+        "total_net_cluster_slot_import_bytes": Of(stats, "slot_import_bytes"),
+        "total_net_cluster_slot_export_bytes": Of(stats, "slot_export_bytes"),
         "instantaneous_input_kbps": Of(stats.input_rate, "per_second", per=1024),
         "instantaneous_output_kbps": Of(stats.output_rate, "per_second", per=1024),
         "instantaneous_input_repl_kbps": Of(stats.replication_input_rate, "per_second", per=1024),

@@ -65,6 +65,8 @@ class Stats(Counters):
         "replication_output_bytes",
         "replication_output_rate",
         "sampled_s",
+        "slot_export_bytes",
+        "slot_import_bytes",
         "started_s",
         "sync_full",
         "sync_partial_err",
@@ -93,6 +95,8 @@ class Stats(Counters):
         self.connections_rejected = 0
         self.replication_input_bytes = 0
         self.replication_output_bytes = 0
+        self.slot_import_bytes = 0
+        self.slot_export_bytes = 0
         self.sync_full = 0
         self.sync_partial_ok = 0
         self.sync_partial_err = 0

@@ -56,6 +56,7 @@ import trio
 from gossip.slots import SlotSet
 from node.base.integers import parse_integer
 from node.config.special import BufferLimit
+from node.observe.stats import Stats
 from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
@@ -106,6 +107,7 @@ class Surroundings(Protocol):
 
     prevent_pause: bool
     peers: Peers
+    stats: Stats
 
     def now_ms(self) -> float: ...
     def max_pause_ms(self) -> int: ...
@@ -321,7 +323,7 @@ class Export:
             self.job.keys = pieces.key_count
             while piece := await pieces.next():
                 await link.send(piece)
-                self.job.sent_bytes += len(piece)
+                self._count_sent(len(piece))
         await link.send(protocol.message(b"SNAPSHOT-EOF"))
         held, self._held_back = self._held_back, None
         for data in held:
@@ -343,7 +345,11 @@ class Export:
             for at in range(0, len(data), SEND_BYTES):
                 await link.send(data[at : at + SEND_BYTES])
                 self._queued_bytes -= min(SEND_BYTES, len(data) - at)
-            self.job.sent_bytes += len(data)
+            self._count_sent(len(data))
+
+    def _count_sent(self, size: int) -> None:
+        self.job.sent_bytes += size
+        self._node.stats.slot_export_bytes += size
 
     async def _read(self, _link: Link) -> None:
         """What the target says."""

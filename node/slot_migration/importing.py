@@ -23,9 +23,11 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from node.base.integers import parse_integer
+from node.observe.stats import Stats
 from node.session.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
+from node.slot_migration.snapshot import encode
 from node.slot_migration.staging import Staging, StagingError
 
 DELETE_BATCH = 128
@@ -33,6 +35,8 @@ DELETE_BATCH = 128
 
 class Surroundings(Protocol):
     """What an import needs of the node (`node.slot_migration.target`)."""
+
+    stats: Stats
 
     def now_ms(self) -> float: ...
     def max_pause_ms(self) -> int: ...
@@ -66,11 +70,16 @@ class Import:
     def take(self, argv: list[bytes]) -> bool:
         """A request on the link; it is always ours."""
         self.heard_ms = self._node.now_ms()
+        self._count(len(encode(tuple(argv))))
         if argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS":
             self._heard(argv[2].upper(), argv[3:])
         elif not self.job.ended and self.job.state is not State.CLEANING_UP:
             self._apply(argv)
         return True
+
+    def _count(self, size: int) -> None:
+        """A request of so many bytes has come."""
+        self._node.stats.slot_import_bytes += size
 
     def _apply(self, argv: list[bytes]) -> None:
         if self.job.state not in (State.RECEIVING, State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED):

@@ -24,7 +24,7 @@ from typing import Protocol
 import trio
 
 from node.resp.encode import command
-from node.resp.request import RequestParser, wire_length
+from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.session.session import Session
 from node.slot_migration import importing, protocol
@@ -223,14 +223,16 @@ class Pull(Import):
                 with trio.move_on_after(ACK_S):
                     await self._came.wait()
 
-    def take(self, argv: list[bytes]) -> bool:
+    def _count(self, size: int) -> None:
+        super()._count(size)
         if self.job.state is State.WAITING_FOR_PAUSED:
-            self._applied_bytes += wire_length([argv])
-        if argv[0].upper() == b"FUNCTION":
-            if len(argv) > 2 and argv[1].upper() == b"RESTORE":
-                self._host.restore_functions(argv[2])
-            return True
-        return super().take(argv)
+            self._applied_bytes += size
+
+    def _apply(self, argv: list[bytes]) -> None:
+        if argv[0].upper() != b"FUNCTION":
+            super()._apply(argv)
+        elif len(argv) > 2 and argv[1].upper() == b"RESTORE":
+            self._host.restore_functions(argv[2])
 
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
         state = self.job.state

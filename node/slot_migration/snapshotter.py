@@ -86,6 +86,7 @@ class Snapshotter:
         self._may_fork = may_fork
         self._fork = fork
         self._one = trio.Lock()
+        self.has_child = False
 
     @asynccontextmanager
     async def snapshot(self, export: Export) -> AsyncIterator[Pieces]:
@@ -101,10 +102,12 @@ class Snapshotter:
                 forked = self._in_child(export)
             self._feed.begin(slots, export.feed)
             pieces = Pieces(count_in_slots(self._databases, slots), whole, forked)
+            self.has_child = forked is not None
             try:
                 yield pieces
                 export.job.cow_bytes = pieces.cow_bytes
             finally:
+                self.has_child = False
                 await pieces.aclose()
 
     def _in_line(self, slots: SlotSet) -> bytes | None:

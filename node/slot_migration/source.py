@@ -17,6 +17,7 @@ from node.config import table as directives
 from node.config.config import Config
 from node.config.special import BufferLimit
 from node.observe.log import Log
+from node.observe.stats import Stats
 from node.resp.encode import command
 from node.session.session import Session
 from node.slot_migration.channel import Channel
@@ -36,6 +37,7 @@ from node.slot_migration.snapshotter import Pieces, Snapshotter
 class SourceDeps(NamedTuple):
     """What exports do to the rest of the node: see node.app.wire_slot_migration."""
 
+    stats: Stats
     watchers: list[Watcher]
     settle: Callable[[], None]
     after: Callable[[int, Callable[[], None]], None]  # so many milliseconds, outside of any command
@@ -68,12 +70,13 @@ class Source:
         self._jobs = jobs
         self._gate = gate
         self._feed = feed
-        self._snapshotter = snapshotter
         self._deps = deps
         self._exports: dict[bytes, Export] = {}
         self._introduced: dict[int, str] = {}  # ids of sessions → of the nodes that speak there
         self._flushes = FlushWatch(deps.watchers, lambda: self._end_all("Data was flushed"))
         self.peers = peers
+        self.snapshotter = snapshotter
+        self.stats = deps.stats
         self.prevent_pause = False  # DEBUG: exports wait before they hold writers back
 
     @property
@@ -122,7 +125,7 @@ class Source:
 
     def unsent_bytes(self) -> int:
         """Changes that wait to be sent to targets."""
-        return sum(each.unsent_bytes for each in self._exports.values())
+        return sum(each.unsent_bytes for each in self._exports.values()) if self._exports else 0
 
     def add_channel(self, session: Session, name: bytes) -> None:
         """RDBCHANNEL: where the snapshot goes. Raises CommandError."""
@@ -219,7 +222,7 @@ class Source:
 
     def snapshot(self, export: Export) -> AbstractAsyncContextManager[Pieces]:
         """The keys as of now; from now on changes come to `export.feed`."""
-        return self._snapshotter.snapshot(export)
+        return self.snapshotter.snapshot(export)
 
     def stop_feeding(self, export: Export) -> None:
         """No more changes for it; called more than once."""

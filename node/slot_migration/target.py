@@ -18,6 +18,7 @@ from node.config.config import Config
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
+from node.observe.stats import Stats
 from node.registry.registry import Table
 from node.session.session import Session
 from node.slot_migration import protocol
@@ -38,6 +39,7 @@ FINISH_AT_ONCE_KEYS = 20_000
 class TargetDeps(NamedTuple):
     """What imports do to the rest of the node, and ask of it: see node.app.wire_slot_migration."""
 
+    stats: Stats
     propagate: Propagate
     watchers: list[Watcher]
     settle: Callable[[], None]
@@ -84,6 +86,7 @@ class Target:
         self._deleting = 0  # imports that failed and whose keys are still being deleted
         self._flushes = FlushWatch(deps.watchers, self._flushed)
         self.peers = peers
+        self.stats = deps.stats
         self.prevent_failover = False  # DEBUG: imports do nothing with a grant
 
     @property
@@ -97,6 +100,8 @@ class Target:
 
     def changes_bytes(self) -> int:
         """Of changes that wait until their snapshot has been applied."""
+        if not self._imports:
+            return 0
         return sum(each.changes_bytes for each in self._imports.values() if isinstance(each, Pull))
 
     # The beginning

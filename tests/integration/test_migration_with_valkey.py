@@ -91,3 +91,30 @@ def test_a_command_that_is_not_understood_here_leaves_the_slot_where_it_is(pair:
         order(shoal, "GETSLOTMIGRATIONS")
     )
     assert (valkey.dbsize(), shoal.dbsize()) == (40_001, 0)
+
+
+def test_info_tells_what_migrations_take(pair: Pair) -> None:
+    """So many bytes that a child writes the snapshot."""
+    valkey, shoal = pair
+    with valkey.pipeline(transaction=False) as pipe:
+        for number in range(3000):
+            pipe.set(f"{{b}}{number}", "v" * 10_000)
+        pipe.execute()
+    migrate(valkey, shoal)
+    assert 30e6 < shoal.info()["total_net_cluster_slot_import_bytes"] < 31e6
+    assert shoal.info("cluster_info")["cluster_known_nodes"] == 2
+    wait_until(lambda: order(valkey, "COUNTKEYSINSLOT", SLOT) == 0, "the source has deleted its keys")
+    order(shoal, "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id(valkey))
+
+    def has_child_and_changes() -> bool:
+        shoal.incr("{b}n")
+        told = shoal.info()
+        return bool(told["slot_migration_fork_in_progress"] and told["mem_cluster_slot_export"])
+
+    wait_until(has_child_and_changes, "changes wait behind the snapshot")
+    wait_until(lambda: state(shoal) == "success", "the slot has moved")
+    told = shoal.info()
+    assert 30e6 < told["total_net_cluster_slot_export_bytes"] < 31e6
+    assert (told["slot_migration_fork_in_progress"], told["mem_cluster_slot_export"]) == (0, 0)
+    shoal.config_resetstat()
+    assert shoal.info()["total_net_cluster_slot_export_bytes"] == 0

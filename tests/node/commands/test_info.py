@@ -12,11 +12,13 @@ import pytest
 
 from node.observe.info import Of
 from node.session.session import Block
+from waiting import wait_until
 
 _HEAD = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats"]
 _HEAD += ["Replication", "CPU", "Hotkeys", "Modules"]
 _DEFAULT = [*_HEAD, "Errorstats", "Cluster", "Keyspace"]
-_ALL = ["Server", "TLS", *_HEAD[1:], "Commandstats", "Errorstats", "Latencystats", "Cluster", "Keyspace"]
+_ALL = ["Server", "TLS", *_HEAD[1:], "Commandstats", "Errorstats", "Latencystats", "Cluster"]
+_ALL += ["Cluster Info", "Scripting Engines", "Keyspace"]
 _REFERENCE = Path(__file__).parents[2] / "fixtures" / "reference"
 
 
@@ -47,7 +49,7 @@ def info(client):
         (["all"], _ALL),
         (["EVERYTHING"], _ALL),
         (["keyspace", "Server"], ["Server", "Keyspace"]),
-        (["default", "commandstats"], [title for title in _ALL if title not in ("Latencystats", "TLS")]),
+        (["default", "commandstats"], [*_HEAD, "Commandstats", "Errorstats", "Cluster", "Keyspace"]),
         (["nosuch"], []),
         (["nosuch", "cpu"], ["CPU"]),
     ],
@@ -78,26 +80,13 @@ def _recorded(engine: str) -> dict[str, str]:
 
 
 _COMES_AND_GOES = {"Commandstats", "Latencystats", "Errorstats", "Keyspace"}
-_OF_VALKEY_ALONE = {
-    "clients_hz", "expired_keys_with_volatile_items_stale_perc", "io_threaded_accept_processed",
-    "io_threaded_freed_objects", "io_threaded_poll_processed", "mem_cluster_slot_export",
-    "mem_cluster_slot_import", "mem_replicas_repl_buffer", "paused_actions", "paused_reason",
-    "paused_timeout_milliseconds", "replicas_waiting_psync", "slot_migration_fork_in_progress",
-    "total_net_cluster_slot_export_bytes", "total_net_cluster_slot_import_bytes",
-    "used_active_time_main_thread", "valkey_release_stage", "valkey_version", "engine_0",
-    "engines_count", "engines_total_memory_overhead", "engines_total_used_memory",
-}  # fmt: skip
-"""What only Valkey tells; a node presents itself as Redis."""
 
 
-@pytest.mark.parametrize(
-    ("engine", "missing"),
-    [("redis-7.0.15", set()), ("redis-8.8", set()), ("valkey-9.1", _OF_VALKEY_ALONE)],
-)
-def test_every_field_of_redis_is_told(info, engine, missing):
+@pytest.mark.parametrize("engine", ["redis-7.0.15", "redis-8.8", "valkey-9.1"])
+def test_every_field_of_redis_and_valkey_is_told(info, engine):
     told = {name for fields in info("all").values() for name in fields}
     recorded = {name for name, title in _recorded(engine).items() if title not in _COMES_AND_GOES}
-    assert recorded - told == missing
+    assert recorded - told == set()
 
 
 def test_fields_that_redis_has_stand_in_its_sections(info):
@@ -159,6 +148,48 @@ def test_who_waits_for_the_end_of_a_pause_is_blocked(info, client, new_client):
     assert info("clients")["Clients"]["blocked_clients"] == "1"
     client.call("CLIENT", "UNPAUSE")
     assert info("clients")["Clients"]["blocked_clients"] == "0"
+
+
+def test_a_pause_is_told_with_its_reason(info, client, node):
+    def pause() -> list[str]:
+        told = info("clients")["Clients"]
+        return [told["paused_reason"], told["paused_actions"], told["paused_timeout_milliseconds"]]
+
+    assert pause() == ["none", "none", "0"]
+    client.call("CLIENT", "PAUSE", 50_000, "WRITE")
+    reason, actions, left_ms = pause()
+    assert (reason, actions) == ("client_pause", "write")
+    assert 40_000 < int(left_ms) <= 50_000
+    node.clients.pause("failover", node.clock.now_ms + 90_000, all_commands=False)
+    assert pause()[:2] == ["failover_in_progress", "write"]
+    node.clients.unpause("failover")
+    assert pause()[0] == "client_pause"
+    client.call("CLIENT", "UNPAUSE")
+    assert pause() == ["none", "none", "0"]
+
+
+def test_hashes_with_a_field_whose_time_is_over_are_stale(info, client):
+    def stale() -> str:
+        return str(info("stats")["Stats"]["expired_keys_with_volatile_items_stale_perc"])
+
+    client.call("HSETEX", "later", "EX", 1000, "FIELDS", 1, "f", 1)
+    assert stale() == "0.00"
+    client.call("HSETEX", "soon", "PX", 50, "FIELDS", 1, "f", 1)
+    wait_until(lambda: stale() == "50.00", "its time is over")
+
+
+def test_the_memory_of_lua_is_that_of_the_scripting_engine(info, client):
+    client.call("EVAL", "return 1", 0)
+    told = info("memory", "scriptingengines")
+    used = told["Scripting Engines"]["engines_total_used_memory"]
+    assert used == told["Memory"]["used_memory_vm_total"] != "0"
+    assert f",used_memory={used}," in told["Scripting Engines"]["engine_0"]
+
+
+def test_the_main_thread_is_active_while_it_uses_the_processor(info):
+    told = {name: float(value) for name, value in info("cpu")["CPU"].items()}
+    used_s = told["used_cpu_sys_main_thread"] + told["used_cpu_user_main_thread"]
+    assert told["used_active_time_main_thread"] == pytest.approx(used_s)
 
 
 def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client):
@@ -227,6 +258,7 @@ def test_a_value_beyond_63_bits(info, client):
 def test_server(info, node):
     told = info("server")["Server"]
     assert told["redis_version"] == "8.8.0"
+    assert (told["server_name"], told["valkey_version"]) == ("shoal", "9.1.0")
     assert told["redis_mode"] == "standalone"
     assert told["run_id"] == node.identity.run_id
     assert len(told["run_id"]) == 40

@@ -13,6 +13,7 @@ import trio.testing
 from gossip.slots import SlotSet
 from node.config.special import BufferLimit
 from node.observe.log import Log
+from node.observe.stats import Stats
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream
@@ -52,6 +53,7 @@ class FakeNode:
         self.limit = BufferLimit(0, 0, 0)
         self.theirs: list[bool | None] = []
         self.alone = False
+        self.stats = Stats()
         self.peers = FakePeers()
 
     def now_ms(self) -> float:

@@ -10,6 +10,7 @@ import pytest
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
 from node.observe.log import Log
+from node.observe.stats import Stats
 from node.resp.request import RequestParser
 from node.slot_migration.importing import Import, deletions
 from node.slot_migration.job import Job, State
@@ -26,6 +27,7 @@ class FakeNode:
     def __init__(self) -> None:
         self.time_ms = 0.0
         self.full = False
+        self.stats = Stats()
         self.busy = False
         self.did: list[str] = []
         self.waiting: list[Callable[[], None]] = []

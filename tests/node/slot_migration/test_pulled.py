@@ -12,6 +12,7 @@ import trio
 from gossip.slots import SlotSet
 from node.config.special import BufferLimit
 from node.observe.log import Log
+from node.observe.stats import Stats
 from node.resp.request import RequestParser
 from node.resp.stream import ConnectionLost
 from node.slot_migration.job import Job, State
@@ -72,6 +73,7 @@ class FakeNode:
         self.theirs: list[bool | None] = []
         self.withdrawn = True
         self.peers = self
+        self.stats = Stats()
 
     def now_ms(self) -> float:
         return 1_000_000 + trio.current_time() * 1000

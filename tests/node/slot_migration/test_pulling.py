@@ -11,6 +11,7 @@ import trio.testing
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
 from node.observe.log import Log
+from node.observe.stats import Stats
 from node.resp.stream import BufferedStream
 from node.slot_migration.export import Failed
 from node.slot_migration.job import Job, State
@@ -27,6 +28,7 @@ class FakeNode:
 
     def __init__(self) -> None:
         self.limit_bytes = 1000
+        self.stats = Stats()
         self.longest_changes_bytes = 0
 
     def now_ms(self) -> float:
