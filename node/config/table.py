@@ -623,6 +623,25 @@ CLUSTER_SLOT_MIGRATION_LOG_MAX_LEN = integer(
     "Slot migrations that are over and still told of.",
     high=LONG_MAX,
 )
+CLUSTER_SLOT_MIGRATION_HANDOFF_MAX_LAG_BYTES = memory(
+    "cluster-slot-migration-handoff-max-lag-bytes",
+    1 << 20,
+    "Bytes that a target which fetches slots may have yet to apply when their writers are paused.",
+    high=LONG_MAX,
+)
+CLUSTER_SLOT_MIGRATION_SYNC_BUFFER_DRAIN_TIMEOUT = integer(
+    "cluster-slot-migration-sync-buffer-drain-timeout",
+    60_000,
+    "Milliseconds that such a target has to catch up; twice the time of its snapshot, if that is more.",
+    high=LONG_MAX,
+    hidden=True,
+)
+REPLICA_FULL_SYNC_BUFFER_LIMIT = memory(
+    "replica-full-sync-buffer-limit",
+    0,
+    "Bytes of changes kept while the snapshot of fetched slots loads; 0: the output limit of replicas.",
+    high=LONG_MAX,
+)
 SLOT_MIGRATION_MAX_FAILOVER_REPL_BYTES = integer(
     "slot-migration-max-failover-repl-bytes",
     0,

@@ -188,13 +188,6 @@ CLUSTER_COMPATIBILITY_SAMPLE_RATIO = integer(
     high=100,
     ignored="INFO does not count what a cluster would refuse",
 )
-CLUSTER_SLOT_MIGRATION_HANDOFF_MAX_LAG_BYTES = memory(
-    "cluster-slot-migration-handoff-max-lag-bytes",
-    MB,
-    "Bytes that may be unsent when writers are paused.",
-    high=LONG_MAX,
-    ignored="slot-migration-max-failover-repl-bytes says it",
-)
 CLUSTER_SLOT_MIGRATION_WRITE_PAUSE_TIMEOUT = integer(
     "cluster-slot-migration-write-pause-timeout",
     10_000,
@@ -207,13 +200,6 @@ KEY_MEMORY_HISTOGRAMS = yes_no(
 )
 LOOKAHEAD = integer(
     "lookahead", 16, "Commands read ahead.", low=1, ignored="all that a client has sent is read"
-)
-REPLICA_FULL_SYNC_BUFFER_LIMIT = memory(
-    "replica-full-sync-buffer-limit",
-    0,
-    "Bytes of the stream that a replica keeps during a synchronisation.",
-    high=LONG_MAX,
-    ignored="the primary keeps them",
 )
 VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
     "vset-force-single-threaded-execution",

@@ -94,6 +94,13 @@ class Failed(Exception):  # noqa: N818  the name says what happened
     """The migration cannot go on; the text is for the operator."""
 
 
+async def send_in_time(link: Link, data: bytes, timeout_s: float) -> None:
+    """Raises Failed when the other end stands still with its connection open, and LinkError."""
+    with trio.move_on_after(timeout_s):
+        return await link.send(data)
+    raise Failed("The other node did not read in time")
+
+
 class Snapshot(Protocol):
     """What `Surroundings.snapshot` gives: the commands in pieces, an empty one behind the last."""
 
@@ -112,6 +119,8 @@ class Surroundings(Protocol):
     def now_ms(self) -> float: ...
     def max_pause_ms(self) -> int: ...
     def unsent_max_bytes(self) -> int: ...
+    def lag_max_bytes(self) -> int: ...
+    def catch_up_ms(self) -> int: ...
     def buffer_limit(self) -> BufferLimit: ...
     def timeout_s(self) -> float: ...
     def snapshot(self, export: Export) -> AbstractAsyncContextManager[Snapshot]: ...
@@ -322,9 +331,9 @@ class Export:
             self._to(State.SNAPSHOTTING)
             self.job.keys = pieces.key_count
             while piece := await pieces.next():
-                await link.send(piece)
+                await send_in_time(link, piece, self._node.timeout_s())
                 self._count_sent(len(piece))
-        await link.send(protocol.message(b"SNAPSHOT-EOF"))
+        await send_in_time(link, protocol.message(b"SNAPSHOT-EOF"), self._node.timeout_s())
         held, self._held_back = self._held_back, None
         for data in held:
             self._queue_up(data)

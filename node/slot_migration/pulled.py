@@ -7,6 +7,8 @@ and all that can happen then is as told in `node.slot_migration.export`. Such a 
 So before the target is asked whose the slots are, it is told to give the import up, which it can do until it
 has taken them.
 
+A target that stands still is given up after repl-timeout, and so is one that never catches up with writers.
+
 Source: a migration between two nodes of Redis 8.8, as seen on the wire.
 """
 
@@ -17,10 +19,16 @@ import trio
 from node.base.integers import parse_integer
 from node.resp.encode import command
 from node.slot_migration.channel import Channel
-from node.slot_migration.export import FOREIGN_GRANT_MS, PROBE_S, Export, Failed, Link, Surroundings
+from node.slot_migration.export import (
+    FOREIGN_GRANT_MS,
+    PROBE_S,
+    Export,
+    Failed,
+    Link,
+    Surroundings,
+    send_in_time,
+)
 from node.slot_migration.job import Job, State
-
-LAG_BYTES_MAX = 1 << 20  # not applied yet, when requests begin to wait; that of Redis
 
 
 class PulledExport(Export):
@@ -47,6 +55,13 @@ class PulledExport(Export):
     def channels(self) -> list[Channel]:
         return [self._channel, *([self._second] if self._second is not None else [])]
 
+    async def _run(self) -> None:
+        try:
+            await super()._run()
+        finally:
+            if self._second is not None:
+                self._second.cut()
+
     async def _open(self) -> Link:
         with trio.move_on_after(self._node.timeout_s()):
             await self._second_came.wait()
@@ -58,7 +73,7 @@ class PulledExport(Export):
     async def _send_snapshot(self, _link: Link) -> None:
         second = self._second
         assert second is not None
-        await second.send(self._functions + command([b"SELECT", b"0"]))
+        await send_in_time(second, self._functions + command([b"SELECT", b"0"]), self._node.timeout_s())
         await super()._send_snapshot(second)
         self.job.acked_ms = self.job.clock()  # until here the target had nothing to say
         await second.aclose()
@@ -88,13 +103,19 @@ class PulledExport(Export):
             )
         self._move_on()
 
+    def _has_caught_up(self) -> bool:
+        return self._fed_bytes - self._applied_bytes <= self._node.lag_max_bytes()
+
     async def _hand_over(self, _link: Link) -> None:
         await self._until(lambda: self.job.state is State.WAITING_TO_PAUSE)
+        allowed_ms = max(self._node.catch_up_ms(), 2 * (self.job.clock() - self.job.started_ms))
         while self._node.prevent_pause:
             await trio.sleep(PROBE_S)
-        await self._until(lambda: self._fed_bytes - self._applied_bytes <= LAG_BYTES_MAX)
+        await self._until(self._has_caught_up, allowed_ms / 1000)
         if self.job.ended:
             return
+        if not self._has_caught_up():
+            raise Failed("The target did not catch up with the changes in time")
         self._closed_ms = self._node.now_ms()
         self.job.pauses += 1
         self._grant(FOREIGN_GRANT_MS, b"STREAM-EOF")

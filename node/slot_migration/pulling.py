@@ -28,7 +28,7 @@ from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.session.session import Session
 from node.slot_migration import importing, protocol
-from node.slot_migration.export import CONNECT_TIMEOUT_S, Failed
+from node.slot_migration.export import CONNECT_TIMEOUT_S, Failed, send_in_time
 from node.slot_migration.importing import Import
 from node.slot_migration.job import Job, State
 from node.slot_migration.peers import Peers
@@ -217,7 +217,8 @@ class Pull(Import):
                 raise Failed("The source's changes did not go on in time")
             if not self._changes or now_ms - told_ms > ACK_S * 1000:
                 self._first_ack_ms, told_ms = min(self._first_ack_ms, now_ms), now_ms
-                await stream.send(protocol.message(b"ACK", b"wait-stream-eof", b"%d" % self._applied_bytes))
+                applied = protocol.message(b"ACK", b"wait-stream-eof", b"%d" % self._applied_bytes)
+                await send_in_time(stream, applied, self._host.timeout_s())
             if not self._changes:
                 self._came = trio.Event()
                 with trio.move_on_after(ACK_S):

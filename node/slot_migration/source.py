@@ -214,6 +214,12 @@ class Source:
         most = self._config[directives.SLOT_MIGRATION_MAX_FAILOVER_REPL_BYTES]
         return 1 << 62 if most < 0 else most
 
+    def lag_max_bytes(self) -> int:
+        return self._config[directives.CLUSTER_SLOT_MIGRATION_HANDOFF_MAX_LAG_BYTES]
+
+    def catch_up_ms(self) -> int:
+        return self._config[directives.CLUSTER_SLOT_MIGRATION_SYNC_BUFFER_DRAIN_TIMEOUT]
+
     def buffer_limit(self) -> BufferLimit:
         return self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica
 

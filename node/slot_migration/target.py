@@ -280,8 +280,9 @@ class Target:
         return float(self._config[directives.REPL_TIMEOUT])
 
     def changes_max_bytes(self) -> float:
-        """Of changes that wait for a snapshot: as many as a source keeps for a replica."""
-        return self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica.hard_bytes or math.inf
+        """Of changes that wait for a snapshot: by default as many as a source keeps for a replica."""
+        for_replicas = self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica.hard_bytes
+        return self._config[directives.REPLICA_FULL_SYNC_BUFFER_LIMIT] or for_replicas or math.inf
 
     def my_id(self) -> str:
         return self._cluster.core.state.me.node_id

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -166,6 +168,60 @@ def test_the_target_is_killed(pair: Pair) -> None:
     target.server.process.send_signal(signal.SIGKILL)
     wait_until(lambda: source.task()["state"] == "failed", "the source tells of it")
     assert source.keys() == 60_000
+
+
+@contextmanager
+def standing_still(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def slow_snapshot(source: Node) -> None:
+    """Redis takes a minute for the snapshot of SLOT, and sends some of it all the time."""
+    fill(source, 6000, 20_000)
+    source.client.config_set("rdb-key-save-delay", 10_000)
+
+
+@pytest.mark.parametrize("pair", ["from Redis"], indirect=True)
+def test_a_source_that_stands_still_is_given_up(pair: Pair) -> None:
+    source, target = pair
+    target.client.config_set("repl-timeout", 1)
+    with standing_still(source.server.process.pid):
+        fetch(pair)
+        wait_until(lambda: "in time" in target.task()["last_error"], "the target tells of it")
+    wait_until(lambda: target.task()["state"] == "completed", "it has tried again")
+
+
+@pytest.mark.parametrize("pair", ["from Redis"], indirect=True)
+def test_changes_that_wait_for_the_snapshot_have_a_limit(pair: Pair) -> None:
+    """The rest stays with the source."""
+    source, target = pair
+    slow_snapshot(source)
+    target.client.config_set("replica-full-sync-buffer-limit", 1_000_000)
+    fetch(pair)
+    wait_until(lambda: target.client.info()["total_net_cluster_slot_import_bytes"] > 50_000, "it has begun")
+    fill(source, 3000, 10_000)
+    wait_until(lambda: target.client.info()["mem_cluster_slot_import"] > 1_000_000, "changes wait")
+    assert source.client.info()["mem_cluster_slot_migration_output_buffer"] > 10_000_000
+    assert target.client.info()["mem_cluster_slot_migration_input_buffer_peak"] < 2_000_000
+
+
+@pytest.mark.parametrize("pair", ["from Shoal"], indirect=True)
+def test_a_target_that_stands_still_during_the_snapshot_is_given_up(pair: Pair) -> None:
+    """Its child would keep the source from saving."""
+    source, target = pair
+    fill(source, 3000, 20_000)
+    source.client.config_set("repl-timeout", 1)
+    target.client.config_set("key-load-delay", 10_000)
+    fetch(pair)
+    wait_until(lambda: source.client.info()["slot_migration_fork_in_progress"], "a child writes")
+    with standing_still(target.server.process.pid):
+        wait_until(lambda: "did not read in time" in source.task()["last_error"], "the source tells of it")
+        wait_until(lambda: not source.client.info()["slot_migration_fork_in_progress"], "the child is gone")
+    assert source.keys() == 3000
 
 
 def test_a_replica_follows_its_primary_of_redis(

@@ -81,6 +81,12 @@ class FakeNode:
     def max_pause_ms(self) -> int:
         return 100
 
+    def lag_max_bytes(self) -> int:
+        return 1 << 20
+
+    def catch_up_ms(self) -> int:
+        return 60_000
+
     def buffer_limit(self) -> BufferLimit:
         return BufferLimit(0, 0, 0)
 
@@ -178,6 +184,22 @@ async def test_a_target_that_lags_behind_is_waited_for(source: Source, autojump_
         await source.main.say(b"ACK", b"wait-stream-eof", b"%d" % (len(CHANGE) * 90_000))
         await source.until(State.GRANTED)
         source.export.taken_over()
+
+
+async def test_a_target_that_never_catches_up_is_given_up(source: Source, autojump_clock: Any) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(source.export.run)
+        second: Any = source.second
+        source.export.add_second(second)
+        await source.until(State.STREAMING)
+        source.export.feed(CHANGE * 100_000)
+        while not source.job.ended and trio.current_time() < 100:
+            await source.main.say(b"ACK", b"wait-stream-eof", b"0")
+            await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    assert 60 <= trio.current_time() < 63
+    assert "did not catch up" in source.job.message
+    assert source.fake.did == ["ended"]
 
 
 async def test_a_target_that_is_silent_has_to_give_the_import_up(source: Source, autojump_clock: Any) -> None:
