@@ -42,11 +42,11 @@ def make_aof(node: Parts) -> Aof:
     )
 
     def pieces(as_rdb: bool, wrote: Callable[[int], None]) -> Iterator[bytes]:
+        field_expiry = FieldExpiry(config[directives.RDB_FIELD_EXPIRY])
         if as_rdb:
-            field_expiry = FieldExpiry(config[directives.RDB_FIELD_EXPIRY])
             return node.snapshots.pieces(aof_base=True, field_expiry=field_expiry, wrote=wrote)
         stamp_s = node.clock.now_ms // 1000 if config[directives.AOF_TIMESTAMP_ENABLED] else None
-        return data_set_commands(node.databases, node.snapshots.functions(), stamp_s, wrote)
+        return data_set_commands(node.databases, node.snapshots.functions(), stamp_s, wrote, field_expiry)
 
     writer_deps = WriterDeps(
         sinks=after.sinks,

@@ -53,7 +53,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
         jobs,
         gate,
         feed,
-        Snapshotter(parts.log, databases, feed, lambda: snapshots.may_fork, snapshots.fork_writer),
+        Snapshotter(parts.log, databases, feed, peers, lambda: snapshots.may_fork, snapshots.fork_writer),
         SourceDeps(
             stats=parts.stats,
             watchers=after.watchers,

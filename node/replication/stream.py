@@ -19,8 +19,8 @@ from collections.abc import Callable
 
 from hiredis import pack_command
 
+from node.keyspace.older import encoded_for_older, known_to_older
 from node.replication.backlog import Backlog
-from node.replication.older import encoded_for_older, known_to_older
 from node.resp.encode import command
 
 # Twice as fast as node.resp.encode.command, and asked for every write; five times slower with a word of many
@@ -50,7 +50,7 @@ class Stream:
         self.second_offset = -1
         self.is_torn = False
         self.backlog: Backlog | None = None
-        self.is_for_older = False  # a replica that follows it is older: see node.replication.older
+        self.is_for_older = False  # a replica that follows it is older: see node.keyspace.older
         self._selected = -1  # the database of the last command; -1: the next one is preceded by SELECT
         self._pending: list[bytes] = []
 

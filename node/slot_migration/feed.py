@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from gossip.slots import SlotSet, key_slot
+from node.keyspace.older import known_to_older
+from node.rdb.primitives import FieldExpiry
 from node.registry.registry import Table
 from node.slot_migration.snapshot import encode, select
 
@@ -18,12 +20,13 @@ Sink = Callable[[int, list[bytes]], None]
 
 
 class Taker:
-    """Who gets changes, and in which database the last of them was."""
+    """Who gets changes, whether it is an older server, and in which database the last of them was."""
 
-    __slots__ = ("selected", "take")
+    __slots__ = ("is_older", "selected", "take")
 
-    def __init__(self, take: Take) -> None:
+    def __init__(self, take: Take, is_older: bool) -> None:
         self.take = take
+        self.is_older = is_older
         self.selected = 0
 
 
@@ -35,9 +38,11 @@ class Feed:
         self._takers: dict[int, Taker] = {}
         self._table = table
 
-    def begin(self, slots: SlotSet, take: Take) -> None:
-        """From now on changes to these slots go to `take`, encoded. What went before ends in database 0."""
-        taker = Taker(take)
+    def begin(self, slots: SlotSet, take: Take, reader: FieldExpiry) -> None:
+        """From now on changes to these slots go to `take`, encoded, as `reader` knows them. What went before
+        ends in database 0.
+        """
+        taker = Taker(take, reader is not FieldExpiry.REDIS)
         for slot in slots:
             self._takers[slot] = taker
         if self._tell not in self._sinks:
@@ -69,7 +74,10 @@ class Feed:
         taker = self._takers.get(slot)
         if taker is None:
             return
+        known = known_to_older(words) if taker.is_older else words
+        if known is None:
+            return
         if db_index != taker.selected:
             taker.selected = db_index
             taker.take(select(db_index))
-        taker.take(encode(tuple(words)))
+        taker.take(encode(tuple(known)))

@@ -9,6 +9,8 @@ from gossip.slots import SlotSet
 from node.acl.service import INTERNAL_USER
 from node.config import table as directives
 from node.config.config import Config
+from node.key_migration.targets import field_expiry_of
+from node.rdb.primitives import FieldExpiry
 from node.resp.client import Client, Reply, ReplyError
 from node.resp.stream import LinkError, TlsClient
 from node.slot_migration.ownership import Cluster
@@ -85,6 +87,10 @@ class Peers:
                 return await client.call(*words)
         except (LinkError, ReplyError):
             return None
+
+    async def reader(self, node_id: str) -> FieldExpiry:
+        """What a node can read. One that does not say is sent all, and may refuse it."""
+        return field_expiry_of(await self.ask(node_id, b"HELLO"))
 
     async def withdraw(self, node_id: str, name: bytes) -> bool:
         """Has a node give an import up that it has begun itself; False when that is not certain."""

@@ -13,6 +13,7 @@ from hiredis import pack_command
 
 from node.keyspace.database import Database
 from node.persistence.aof.commands import slot_commands
+from node.rdb.primitives import FieldExpiry
 
 # Twice as fast as node.resp.encode.command. (Its stub knows one argument only.)
 encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]
@@ -23,9 +24,9 @@ def select(db_index: int) -> bytes:
     return encode((b"SELECT", b"%d" % db_index))
 
 
-def snapshot(databases: Iterable[Database], slots: Iterable[int]) -> Iterator[bytes]:
-    """The commands, encoded, in bounded pieces: they begin and end in database 0. Nothing may change before
-    the last one is taken.
+def snapshot(databases: Iterable[Database], slots: Iterable[int], reader: FieldExpiry) -> Iterator[bytes]:
+    """The commands as `reader` knows them, encoded, in bounded pieces: they begin and end in database 0.
+    Nothing may change before the last one is taken.
     """
     selected = 0
     for database in databases:
@@ -36,7 +37,7 @@ def snapshot(databases: Iterable[Database], slots: Iterable[int]) -> Iterator[by
             if database.index != selected:
                 selected = database.index
                 yield select(selected)
-            for piece, _ in slot_commands(partition, database.deadlines.at):
+            for piece, _ in slot_commands(partition, database.deadlines.at, reader):
                 yield piece
     if selected:
         yield select(0)

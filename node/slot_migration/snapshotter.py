@@ -15,8 +15,10 @@ from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
 from node.persistence.child import unshared_bytes
 from node.persistence.snapshot import SnapshotChild, SnapshotError
+from node.rdb.primitives import FieldExpiry
 from node.slot_migration.export import Export, Failed
 from node.slot_migration.feed import Feed
+from node.slot_migration.peers import Peers
 from node.slot_migration.snapshot import snapshot
 
 INLINE_KEYS_MAX = 10_000
@@ -78,11 +80,18 @@ class Snapshotter:
     """One snapshot is made at a time. `may_fork` tells whether no other child is at work."""
 
     def __init__(
-        self, log: Log, databases: list[Database], feed: Feed, may_fork: Callable[[], bool], fork: Fork
+        self,
+        log: Log,
+        databases: list[Database],
+        feed: Feed,
+        peers: Peers,
+        may_fork: Callable[[], bool],
+        fork: Fork,
     ) -> None:
         self._log = log
         self._databases = databases
         self._feed = feed
+        self._peers = peers
         self._may_fork = may_fork
         self._fork = fork
         self._one = trio.Lock()
@@ -92,15 +101,16 @@ class Snapshotter:
     async def snapshot(self, export: Export) -> AsyncIterator[Pieces]:
         """The keys as of now; from now on changes come to `export.feed`."""
         slots = export.job.slots
+        reader = await self._peers.reader(export.job.target)
         async with self._one:
             whole = forked = None
             if count_in_slots(self._databases, slots) <= INLINE_KEYS_MAX:
-                whole = self._in_line(slots)
+                whole = self._in_line(slots, reader)
             if whole is None:
                 while not self._may_fork():
                     await trio.sleep(FORK_WAIT_S)
-                forked = self._in_child(export)
-            self._feed.begin(slots, export.feed)
+                forked = self._in_child(export, reader)
+            self._feed.begin(slots, export.feed, reader)
             pieces = Pieces(count_in_slots(self._databases, slots), whole, forked)
             self.has_child = forked is not None
             try:
@@ -110,20 +120,20 @@ class Snapshotter:
                 self.has_child = False
                 await pieces.aclose()
 
-    def _in_line(self, slots: SlotSet) -> bytes | None:
+    def _in_line(self, slots: SlotSet, reader: FieldExpiry) -> bytes | None:
         """The whole snapshot, None when it takes too long."""
         end_s = time.thread_time() + INLINE_BUDGET_S
         pieces, size = [], 0
-        for piece in snapshot(self._databases, slots):
+        for piece in snapshot(self._databases, slots, reader):
             pieces.append(piece)
             size += len(piece)
             if size > INLINE_BYTES_MAX or time.thread_time() > end_s:
                 return None
         return b"".join(pieces)
 
-    def _in_child(self, export: Export) -> ForkedSnapshot:
+    def _in_child(self, export: Export, reader: FieldExpiry) -> ForkedSnapshot:
         try:
-            forked = ForkedSnapshot(self._fork, snapshot(self._databases, export.job.slots))
+            forked = ForkedSnapshot(self._fork, snapshot(self._databases, export.job.slots, reader))
         except OSError as failed:
             raise Failed(f"Failed to start snapshot: {failed.strerror}") from None
         self._log.notice(f"Started child process {forked.child.pid} for slot migration {export.job.label}")

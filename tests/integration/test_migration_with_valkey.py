@@ -34,7 +34,10 @@ def pair(start_peer: Callable[..., Any], shoal_node: Callable[..., Any]) -> Pair
     options = ("--cluster-enabled", "yes", "--cluster-node-timeout", "5000")
     valkey, shoal = (
         redis.Redis(port=server.port, protocol=2, decode_responses=True)
-        for server in (start_peer("valkey-9/valkey-server", *options, *newer), shoal_node(*options))
+        for server in (
+            start_peer("valkey-9/valkey-server", *options, *newer),
+            shoal_node(*options, "--enable-debug-command", "yes"),
+        )
     )
     order(valkey, "ADDSLOTSRANGE", 0, 8191)
     order(shoal, "ADDSLOTSRANGE", 8192, 16383)
@@ -118,3 +121,51 @@ def test_info_tells_what_migrations_take(pair: Pair) -> None:
     assert (told["slot_migration_fork_in_progress"], told["mem_cluster_slot_export"]) == (0, 0)
     shoal.config_resetstat()
     assert shoal.info()["total_net_cluster_slot_export_bytes"] == 0
+
+
+def new_stream(client: redis.Redis, key: str) -> None:
+    """Four entries of a producer, of which the first was given back."""
+    for number in range(3):
+        client.execute_command("XADD", key, "IDMP", "p", number, "*", "n", number)
+    client.execute_command("XCFGSET", key, "IDMP-MAXSIZE", 50)
+    client.execute_command("XADD", key, "IDMPAUTO", "p", "*", "n", 3)
+    client.xgroup_create(key, "g", 0)
+    [(_, entries)] = client.xreadgroup("g", "c", {key: ">"})
+    client.execute_command("XNACK", key, "g", "FAIL", "IDS", 1, entries[0][0])
+
+
+def told_of(client: redis.Redis, key: str) -> object:
+    pending = client.xpending_range(key, "g", "-", "+", 9)
+    return client.xrange(key), [(p["message_id"], p["consumer"], p["times_delivered"]) for p in pending]
+
+
+@pytest.mark.parametrize("others", [0, 11_000], ids=["in line", "by a child"])
+def test_valkey_gets_what_it_knows_of_newer_streams(pair: Pair, others: int) -> None:
+    """In the snapshot, as commands and as a payload, and among the changes behind it."""
+    valkey, shoal = pair
+    migrate(valkey, shoal)
+    shoal.mset({f"{{b}}{number}": "v" for number in range(others + 1)})
+    new_stream(shoal, "{b}whole")
+    new_stream(shoal, "{b}holed")
+    shoal.xdel("{b}holed", shoal.xrange("{b}holed")[1][0])
+    shoal.execute_command("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+    order(shoal, "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id(valkey))
+    wait_until(lambda: state(shoal) == "waiting-to-pause", "the snapshot has arrived")
+    new_stream(shoal, "{b}later")
+    shoal.restore("{b}restored", 0, shoal.dump("{b}later"))
+    keys = ["{b}whole", "{b}holed", "{b}later", "{b}restored"]
+    expected = [told_of(shoal, key) for key in keys]
+    shoal.execute_command("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+    wait_until(lambda: state(shoal) == "success", "the slot has moved")
+    assert [told_of(valkey, key) for key in keys] == expected
+
+
+@pytest.mark.parametrize("making", ["ARSET {b}k 5 v", "VADD {b}k VALUES 2 1 2 m"])
+def test_a_type_that_valkey_lacks_keeps_its_slot_here(pair: Pair, making: str) -> None:
+    valkey, shoal = pair
+    migrate(valkey, shoal)
+    shoal.execute_command(*making.split())
+    order(shoal, "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id(valkey))
+    wait_until(lambda: state(shoal) in ("failed", "success"), "it has ended")
+    assert state(shoal) == "failed"
+    assert shoal.exists("{b}k")

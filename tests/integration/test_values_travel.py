@@ -87,6 +87,17 @@ def test_older_servers_start_from_files_with_newer_streams(start: Start) -> None
     assert contents(start(OLD_REDIS, files=end(source))) == expected
 
 
+@pytest.mark.parametrize("older", [OLD_REDIS, VALKEY])
+def test_older_servers_start_from_commands_that_make_newer_streams(start: Start, older: str) -> None:
+    keeping = ("--appendonly", "yes")
+    source = start(SHOAL, *keeping, "--rdb-field-expiry", "valkey", "--aof-use-rdb-preamble", "no")
+    fill(source, field_expiry=False, newest=True)
+    source.bgrewriteaof()
+    wait_until(lambda: not source.info("persistence")["aof_rewrite_in_progress"], "the base is written")
+    expected = contents(source)
+    assert contents(start(older, *keeping, files=end(source))) == expected
+
+
 def test_without_expiring_fields_everybody_starts_from_our_files(start: Start) -> None:
     source = start(SHOAL, "--rdb-field-expiry", "valkey")
     fill(source, field_expiry=False)
@@ -140,6 +151,7 @@ def test_older_replicas_have_what_streams_gained_later(start: Start, older: str)
         pipe.execute_command("XCFGSET", "producer", "IDMP-MAXSIZE", 5)
         pipe.execute_command("xnack", "stream", "readers", "FAIL", "IDS", 2, "11-3", "12-1")
         pipe.execute()
+    source.restore("restored", 0, source.dump("stream"))
     assert source.xlen("producer") == 2
     assert [each["consumer"] for each in source.xpending_range("stream", "readers", "-", "+", 9)].count(
         b""

@@ -23,6 +23,8 @@ from node.engine.streams.object import Group, Producers, Stream, format_id
 from node.engine.vectors.object import Vectors
 from node.engine.zsets.object import Zset
 from node.keyspace.database import Database, Partition, Value
+from node.keyspace.older import known_to_older
+from node.rdb.primitives import FieldExpiry
 from node.rdb.value import dump_payload
 from node.values import strings
 
@@ -38,11 +40,12 @@ def data_set_commands(
     functions: Iterable[bytes] = (),
     stamp_s: int | None = None,
     wrote: Callable[[int], None] = lambda _keys: None,
+    reader: FieldExpiry = FieldExpiry.REDIS,
 ) -> Iterator[bytes]:
     """The bytes of an AOF, in pieces; with `stamp_s`, Unix time, the first is an annotation.
 
-    `functions` are sources of libraries; `wrote` is told how many more keys are done. Nothing may change
-    before the last piece is taken.
+    `functions` are sources of libraries; `wrote` is told how many more keys are done; `reader` is who is to
+    read them. Nothing may change before the last piece is taken.
     """
     if stamp_s is not None:
         yield b"#TS:%d\r\n" % stamp_s
@@ -54,19 +57,21 @@ def data_set_commands(
         yield _encode((b"SELECT", b"%d" % database.index))
         deadlines = database.deadlines.at
         for partition in database.partitions():
-            for piece, keys in slot_commands(partition, deadlines):
+            for piece, keys in slot_commands(partition, deadlines, reader):
                 yield piece
                 wrote(keys)
 
 
-def slot_commands(partition: Partition, deadlines: Mapping[bytes, int]) -> Iterator[tuple[bytes, int]]:
+def slot_commands(
+    partition: Partition, deadlines: Mapping[bytes, int], reader: FieldExpiry = FieldExpiry.REDIS
+) -> Iterator[tuple[bytes, int]]:
     """What makes a slot's keys with their deadlines, in pieces; with each, how many more keys are done.
 
     A piece may end within a key. Nothing may change before the last one is taken.
     """
     waiting: list[bytes] = []
     waiting_bytes = keys = 0
-    for data, count in _keys(partition, deadlines):
+    for data, count in _keys(partition, deadlines, reader):
         waiting.append(data)
         waiting_bytes += len(data)
         keys += count
@@ -78,14 +83,16 @@ def slot_commands(partition: Partition, deadlines: Mapping[bytes, int]) -> Itera
         yield b"".join(waiting), keys
 
 
-def _keys(partition: Partition, deadlines: Mapping[bytes, int]) -> Iterator[tuple[bytes, int]]:
+def _keys(
+    partition: Partition, deadlines: Mapping[bytes, int], reader: FieldExpiry
+) -> Iterator[tuple[bytes, int]]:
     """Strings from their records, which know their deadlines too."""
     position = 0
     while True:
         data, count, position, key = string_commands(partition, position, _PIECE_BYTES)
         yield data, count
         if key is not None:
-            for words in value_commands(key, partition.read(key)):
+            for words in value_commands(key, partition.read(key), reader):
                 yield _encode(tuple(words)), 0
             deadline_ms = deadlines.get(key)
             yield b"" if deadline_ms is None else _encode((b"PEXPIREAT", key, b"%d" % deadline_ms)), 1
@@ -93,11 +100,12 @@ def _keys(partition: Partition, deadlines: Mapping[bytes, int]) -> Iterator[tupl
             return
 
 
-def value_commands(key: bytes, value: Value) -> Iterator[Words]:
+def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.REDIS) -> Iterator[Words]:
     """What makes `value` at `key`, where nothing is."""
     kind = type(value)
     if kind is Stream:
-        yield from _stream(key, value)
+        commands = _stream(key, value)
+        yield from commands if reader is FieldExpiry.REDIS else filter(None, map(known_to_older, commands))
     elif kind is Hash:
         words = (word for name, text, _ in value.fields() for word in (name, text))
         yield from _chunked(b"HMSET", key, words, 2)

@@ -9,6 +9,7 @@ import pytest
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
 from node.keyspace.database import count_in_slots
+from node.rdb.primitives import FieldExpiry
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
@@ -37,8 +38,8 @@ def test_a_snapshot_and_what_follows_it_name_their_databases(node: Node, client:
     fill(client, 2, b"{a}0", b"{a}2", b"{b}")
     fill(client, 5, b"{b}")
     feed = Feed(node.after.sinks, lambda: node.table)
-    taken = [b"".join(snapshot(node.databases, SLOTS))]
-    feed.begin(SLOTS, taken.append)
+    taken = [b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))]
+    feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
     client.call("SET", b"{b}", "not moved")
     client.call("SET", b"{a}5", "later")
     client.call("APPEND", b"{a}5", "!")

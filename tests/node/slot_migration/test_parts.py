@@ -9,6 +9,7 @@ import pytest
 
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
+from node.rdb.primitives import FieldExpiry
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.session.session import Block
@@ -105,7 +106,7 @@ def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any
     feed = Feed(node.after.sinks, lambda: node.table)
     feed.table = node.table
     taken: list[bytes] = []
-    feed.begin(SLOTS, taken.append)
+    feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
     client.call("SET", KEY, "v")
     client.call("SET", OTHER, "v")
     client.call("MSET", KEY, "a", b"{a}2", "b")
@@ -128,7 +129,7 @@ def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any
 def test_without_a_migration_nobody_is_told(node: Node) -> None:
     feed = Feed(node.after.sinks, lambda: node.table)
     before = list(node.after.sinks)
-    feed.begin(SLOTS, lambda _: None)
+    feed.begin(SLOTS, lambda _: None, FieldExpiry.REDIS)
     assert len(node.after.sinks) == len(before) + 1
     feed.end(SLOTS)
     assert node.after.sinks == before
@@ -227,7 +228,7 @@ def test_a_snapshot_makes_what_was_there(node: Node, client: Any, staging: Stagi
     client.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", b"{a}x", ">")
     keys = sorted(client.call("KEYS", "*"))
     before = [client.call("DUMP", key) for key in keys]
-    pieces = b"".join(snapshot(node.databases, SLOTS))
+    pieces = b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))
     node.databases[0].clear()
     for words in RequestParser().feed(pieces):
         staging.apply(client.session, words)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.replication.older import encoded_for_older, known_to_older
+from node.keyspace.older import encoded_for_older, known_to_older
 from node.resp.encode import command
 
 NO_OTHER = str(2**63 - 1)

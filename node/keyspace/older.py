@@ -1,11 +1,12 @@
-"""What replicas are told of streams while one of them knows no more than Redis 7 or Valkey 9.
+"""Commands on streams for a server that knows no more than Redis 7 or Valkey 9: a replica, the target of a
+slot migration, or the reader of an append-only file.
 
-Such a server refuses XADD with IDMP, and would lack the entry. So all are told of the entry alone, and not of
+Such a server refuses XADD with IDMP, and would lack the entry. So it is told of the entry alone, and not of
 what the producer called it. An entry that is given back (XNACK) becomes that of a consumer without a name, so
-that others can claim it at once. A snapshot for such a replica says the same of what came before: see
-node/engine/streams/saving.pyx.
+that others can claim it at once. A snapshot for it says the same of what came before, and so does the
+payload of a RESTORE: see node/engine/streams/saving.pyx.
 
-A replica passes on what it is told, so all this is the matter of the primary alone.
+All replicas of a primary get one stream and pass it on, so one older replica decides for all.
 """
 
 from __future__ import annotations
@@ -14,9 +15,12 @@ import re
 
 import hiredis
 
+from node.rdb.primitives import FieldExpiry
+from node.rdb.value import dump_payload, load_payload
 from node.resp.encode import command
 
-_NEW = re.compile(rb"\n(?i:xnack|xcfgset|xidmprecord|idmp)\r")
+_NEW_TYPES = (b"\x1a", b"\x1b")  # what the payload of such a stream begins with
+_NEW = re.compile(rb"\n(?:(?i:xnack|xcfgset|xidmprecord|idmp)\r|[\x1a\x1b])")
 _NO_OTHER = b"%d" % (2**63 - 1)  # times that an entry was delivered for which there shall be no other
 
 
@@ -27,6 +31,8 @@ def known_to_older(argv: list[bytes]) -> list[bytes] | None:
         return [*argv[:2], *argv[5:]]
     if name == b"XNACK":
         return _claimed(argv)
+    if name in (b"RESTORE", b"RESTORE-ASKING") and argv[3].startswith(_NEW_TYPES):
+        return [*argv[:3], dump_payload(load_payload(argv[3]), field_expiry=FieldExpiry.REDIS_7), *argv[4:]]
     return None if name in (b"XCFGSET", b"XIDMPRECORD") else argv
 
 
