@@ -19,9 +19,11 @@ from node.engine.vectors.common cimport (
     Given, close_given, find_vector_set, fits, make_point, read_given, read_vector_set, refuse_arity, refuse_dimensions,
     reply_simple, reply_yes,
 )
-from node.engine.vectors.nodes cimport BITS, BYTES, FLOATS, LINKS_MAX, Graph, Point, node_at, peak_at, restore, vector_at
+from node.engine.vectors.nodes cimport (
+    BITS, BYTES, FLOATS, LINKS_MAX, Graph, Point, attributes_of, node_at, peak_at, restore, vector_at,
+)
 from node.engine.vectors.value cimport (
-    VectorSet, add_vector, attributes_of, find_member, new_vector_set, place_of_member, remove_vector, set_attributes,
+    VectorSet, add_vector, find_member, new_vector_set, node_of, place_of_member, remove_vector, set_attributes,
     vector_set,
 )
 
@@ -206,7 +208,7 @@ cdef int vgetattr(Request request) noexcept nogil:
     if _read_member(request, &key, &member) == REFUSED:
         return 0
     if member != NULL:
-        attributes = attributes_of(member, &size)
+        attributes = attributes_of(node_of(vector_set(key.record), member), &size)
     return request.reply_bulk(attributes, size) if size else request.reply_null()
 
 

@@ -24,17 +24,15 @@ from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace cimport Limits
 from node.engine.memory cimport allocate
 from node.engine.random cimport next_random
-from node.engine.ranking cimport Entry, fill, sort_entries
 from node.engine.records cimport VALUE, key_bytes, key_of
-from node.engine.table cimport find, hash_of, insert
+from node.engine.table cimport hash_of
 from node.engine.values cimport Loaded, Saving, register_code, release
 from node.engine.vectors.graph cimport make_mutual, move_node
 from node.engine.vectors.nodes cimport (
-    BITS, DIMENSIONS_MAX, LEVEL_MAX, LINKS_MAX, Graph, Node, Point, links_in, new_node, node_at, peak_at, set_peak, vector_at,
+    BITS, DIMENSIONS_MAX, LEVEL_MAX, LINKS_MAX, Graph, Node, Point, attributes_of, links_in, new_node, node_at, peak_at,
+    put_attributes, set_peak, vector_at,
 )
-from node.engine.vectors.value cimport (
-    MATRIX_MAX, VectorSet, attributes_of, new_member, new_vector_set, vector_set, vectors_type,
-)
+from node.engine.vectors.value cimport MATRIX_MAX, VectorSet, find_member, new_member, new_vector_set, vector_set, vectors_type
 
 cdef enum:
     MODULE = 7  # the code of such values
@@ -150,7 +148,7 @@ cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t place, bint co
     cdef size_t size
     _put_string(out, key_of(member), key_bytes(member), compresses)
     if set.attribute_count:
-        attributes = attributes_of(member, &size)
+        attributes = attributes_of(node_at(&set.graph, place), &size)
         _put_string(out, attributes, size, compresses)
     _put_string(out, vector_at(&set.graph, place), set.graph.vector_bytes, False)  # which has nothing to save
     _put_node(out, &set.graph, place)
@@ -295,7 +293,7 @@ cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil
     cdef VectorSet* set = draft.set
     cdef Text name, attributes, vector
     cdef Point point
-    cdef uint64_t hashed, numbers, level, _
+    cdef uint64_t ignored, numbers, level, _
     cdef char* member
     attributes.size = 0
     if not _string(data, &draft.name, &name) or (draft.has_attributes and not _string(data, &draft.attributes, &attributes)):
@@ -307,16 +305,15 @@ cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil
     if not _number(data, &draft.ids[place]) or not _number(data, &level):
         return False
     for _ in range(numbers - 2):
-        if not _number(data, &hashed):
+        if not _number(data, &ignored):
             return False
-    hashed = hash_of(name.start, name.size)
-    if find(&set.table, name.start, name.size, hashed) != NULL or not draft.ids[place] or level & 0xFF > LEVEL_MAX:
+    if find_member(set, name.start, name.size) != NULL or not draft.ids[place] or level & 0xFF > LEVEL_MAX:
         return refuse(data, b"a vector set with a member that is there twice, or makes no sense")
-    member = new_member(name.start, name.size, place, attributes.start, attributes.size)
-    insert(&set.table, member, hashed)
+    member = new_member(set, name.start, name.size, place)
     set.attribute_count += attributes.size > 0
     point.vector, point.peak = vector.start, 0
     new_node(&set.graph, &point, 1, member, <int> (level & 0xFF))
+    put_attributes(node_at(&set.graph, place), attributes.start, attributes.size)
     set.graph.last_id = max(set.graph.last_id, draft.ids[place])
     if node_at(&set.graph, place).level > node_at(&set.graph, draft.first).level:
         draft.first = place
@@ -463,16 +460,6 @@ cdef bint _read_all(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
     return True
 
 
-cdef void _order_members(VectorSet* set) noexcept nogil:
-    cdef Entry* entries = <Entry*> allocate(set.graph.count * sizeof(Entry))
-    cdef uint32_t place
-    for place in range(set.graph.count):
-        entries[place].score, entries[place].record = 0, node_at(&set.graph, place).record
-    sort_entries(entries, set.graph.count)
-    fill(&set.ranking, entries, set.graph.count)
-    free(entries)
-
-
 cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     cdef Input ahead = data[0]
     cdef Draft draft
@@ -493,7 +480,6 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         is_read = refuse(data, b"a vector set with something behind its members")
     if is_read:
         data.at = ahead.at
-        _order_members(draft.set)
         value.kind = VALUE
         append(&value.bytes, &draft.set, sizeof(draft.set))
     elif draft.set != NULL:

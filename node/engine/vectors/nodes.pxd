@@ -28,8 +28,14 @@ cdef struct Point:  # a vector in that form
     float peak  # of BYTES: the greatest component, which is 127 there
 
 
+cdef struct Attributes:
+    uint32_t size
+    char text[1]
+
+
 cdef struct Node:
-    char* record  # of its member; the value begins with the node's place
+    char* record  # of its member; the value is the node's place
+    Attributes* attributes  # of its member; NULL: it has none
     uint32_t* upper  # for each layer above the lowest a count, and room for `links_max` links; NULL: it is in none
     float length  # of the vector before that became 1
     uint16_t count  # of links in the lowest layer
@@ -79,6 +85,11 @@ cdef inline Node* node_at(const Graph* graph, uint32_t place) noexcept nogil:
     return <Node*> (chunk_of(graph, place) + graph.nodes_at + (place & (graph.places - 1)) * graph.node_bytes)
 
 
+cdef inline const char* attributes_of(const Node* node, size_t* size) noexcept nogil:
+    size[0] = 0 if node.attributes == NULL else node.attributes.size
+    return NULL if node.attributes == NULL else node.attributes.text
+
+
 cdef inline Point point_at(const Graph* graph, uint32_t place) noexcept nogil:
     cdef Point point
     point.vector, point.peak = vector_at(graph, place), peak_at(graph, place)
@@ -120,6 +131,8 @@ cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links
 cdef bint close_nodes(Graph* graph) noexcept nogil
 cdef size_t graph_bytes(const Graph* graph) noexcept nogil
 cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* record, int level) noexcept nogil
+cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nogil
+cdef size_t attributes_bytes(const Node* node) noexcept nogil
 cdef void free_last(Graph* graph) noexcept nogil
 cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil
 

@@ -44,12 +44,13 @@ cdef inline size_t _chunk_bytes(const Graph* graph) noexcept nogil:
 
 cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links_max) noexcept nogil:
     """An empty one."""
+    cdef Node node
     memset(graph, 0, sizeof(Graph))
     graph.form, graph.dimensions, graph.links_max = form, dimensions, links_max
     graph.vector_bytes = form_bytes(form, dimensions)
     graph.slot_lead = sizeof(float) if form == BYTES else 0
     graph.slot_bytes = (graph.slot_lead + graph.vector_bytes + 3) & ~<size_t> 3
-    graph.node_bytes = (sizeof(Node) + (2 * links_max - 1) * sizeof(uint32_t) + 7) & ~<size_t> 7
+    graph.node_bytes = <char*> (node.links + 2 * links_max) - <char*> &node
     while 2 << graph.level_bits <= links_max:
         graph.level_bits += 1
     _lay_out(graph, FIRST_PLACES)
@@ -109,15 +110,34 @@ cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* rec
     set_peak(graph, place, point.peak)
     node = node_at(graph, place)
     node.record, node.length, node.count, node.level, node.upper = record, length, 0, <uint8_t> level, NULL
+    node.attributes = NULL
     if level:
         node.upper = <uint32_t*> take_block(_upper_bytes(graph, level))
         memset(node.upper, 0, _upper_bytes(graph, level))
     return place
 
 
+cdef size_t attributes_bytes(const Node* node) noexcept nogil:
+    """The memory they take."""
+    return 0 if node.attributes == NULL else block_bytes(sizeof(uint32_t) + node.attributes.size)
+
+
+cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nogil:
+    """In place of those that it has; an empty text for none."""
+    cdef size_t had = attributes_bytes(node), needed = block_bytes(sizeof(uint32_t) + size) if size else 0
+    if had != needed:
+        if had:
+            give_block(<char*> node.attributes, had)
+        node.attributes = <Attributes*> take_block(needed) if size else NULL
+    if size:
+        node.attributes.size = <uint32_t> size
+        memcpy(node.attributes.text, text, size)
+
+
 cdef void free_last(Graph* graph) noexcept nogil:
     """Frees the node behind all others. Its record is its owner's."""
     cdef Node* node = node_at(graph, graph.count - 1)
+    put_attributes(node, NULL, 0)
     if node.upper != NULL:
         give_block(<char*> node.upper, _upper_bytes(graph, node.level))
     graph.count -= 1
@@ -132,6 +152,7 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
     cdef uint32_t place
     cdef Node* node
     cdef char* upper
+    cdef const char* attributes
     other[0] = graph[0]
     other.chunks = NULL
     for at in range(graph.chunk_count):
@@ -141,6 +162,9 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
         memcpy(other.chunks[at], graph.chunks[at], _chunk_bytes(graph))
     for place in range(graph.count):
         node = node_at(other, place)
+        attributes = attributes_of(node, &size)
+        node.attributes = NULL
+        put_attributes(node, attributes, size)
         if node.upper != NULL:
             size = _upper_bytes(graph, node.level)
             upper = take_block(size)

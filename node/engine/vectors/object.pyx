@@ -7,8 +7,8 @@ from libc.stdint cimport uint32_t
 from node.engine.ranking cimport Place, entry_in, move_on
 from node.engine.records cimport key_bytes, key_of
 from node.engine.values cimport Held
-from node.engine.vectors.nodes cimport Graph, links_in, node_at, vector_at
-from node.engine.vectors.value cimport VectorSet, attributes_of, find_member, place_of_member, vector_set
+from node.engine.vectors.nodes cimport Graph, attributes_of, links_in, node_at, vector_at
+from node.engine.vectors.value cimport VectorSet, find_member, node_of, place_of_member, vector_set
 
 from node.engine.values import show
 
@@ -31,7 +31,7 @@ cdef class Vectors(Held):
         place.chunk = place.at = 0
         for _ in range(set.ranking.count):
             member = entry_in(&set.ranking, &place).record
-            attributes = attributes_of(member, &size)
+            attributes = attributes_of(node_of(set, member), &size)
             yield (
                 PyBytes_FromStringAndSize(key_of(member), key_bytes(member)),
                 PyBytes_FromStringAndSize(vector_at(&set.graph, place_of_member(member)), set.graph.vector_bytes),

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from node.engine.vectors.nodes cimport Graph, Point
+from node.engine.vectors.nodes cimport Graph, Node, Point
 
 
 cdef struct Heap:
@@ -22,7 +22,7 @@ cdef struct Search:  # what it needs beside the graph, which it does not change;
 
 
 cdef struct Condition:
-    bint (*accepts)(void* what, const char* record) noexcept nogil  # whether a member meets it
+    bint (*accepts)(void* what, const Node* node) noexcept nogil  # whether its member meets it
     void* what
     size_t effort  # the links of so many nodes are followed at most
 

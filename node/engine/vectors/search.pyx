@@ -193,7 +193,7 @@ cdef void begin_layer(
     search.effort = condition.effort if condition != NULL else <size_t> -1
     search.seen[start >> 6] |= <uint64_t> 1 << (start & 63)
     _push(&search.ahead, key)
-    if condition == NULL or condition.accepts(condition.what, node_at(graph, start).record):
+    if condition == NULL or condition.accepts(condition.what, node_at(graph, start)):
         _push(&search.found, ~key)
 
 
@@ -221,7 +221,7 @@ cdef bint follow(
         _push(&search.ahead, key)
         if search.ahead.keys[0] == key:
             _fetch(<const char*> node_at(graph, chosen[at]), graph.node_bytes)
-        if condition == NULL or condition.accepts(condition.what, node_at(graph, chosen[at]).record):
+        if condition == NULL or condition.accepts(condition.what, node_at(graph, chosen[at])):
             _keep(found, key, count)
     return True
 
@@ -260,7 +260,7 @@ cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t co
         key = key_of(distance_to(graph, point, place), place)
         if found.count == count and key > ~found.keys[0]:
             continue
-        if condition == NULL or condition.accepts(condition.what, node_at(graph, place).record):
+        if condition == NULL or condition.accepts(condition.what, node_at(graph, place)):
             _keep(found, key, count)
     return search.next != 0 and not search.is_stopped
 

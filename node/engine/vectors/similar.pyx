@@ -23,13 +23,13 @@ from node.engine.request cimport MISSING, REFUSED, Key, Request
 from node.engine.values cimport held
 from node.engine.vectors.common cimport Given, close_given, fits, make_point, read_given, read_vector_set
 from node.engine.vectors.filter cimport Filter, close_filter, is_met, read_filter
-from node.engine.vectors.nodes cimport Graph, Point, node_at, restore
+from node.engine.vectors.nodes cimport Graph, Node, Point, attributes_of, node_at, restore
 from node.engine.vectors.search cimport (
     Condition, Search, approach, begin_layer, begin_scan, close_search, distance_in, finish, follow, forget_search, place_in, scan,
 )
 from node.engine.vectors.shared cimport begin_shared, end_shared, enter_graph, leave_graph, let_change
 from node.engine.vectors.threads cimport Threads, Work
-from node.engine.vectors.value cimport VectorSet, attributes_of, find_member, place_of_member, vector_set
+from node.engine.vectors.value cimport VectorSet, find_member, place_of_member, vector_set
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, READONLY, RO, Flag, compiled
@@ -120,9 +120,9 @@ cdef bint _read_filter(Request request, int word, Question* question) noexcept n
     return False
 
 
-cdef bint _accepts(void* what, const char* record) noexcept nogil:
+cdef bint _accepts(void* what, const Node* node) noexcept nogil:
     cdef size_t size
-    cdef const char* attributes = attributes_of(record, &size)
+    cdef const char* attributes = attributes_of(node, &size)
     return size and is_met(<const Filter*> what, attributes, size)
 
 
@@ -157,7 +157,7 @@ cdef bint _is_long(const Graph* graph, const Plan* plan) noexcept nogil:
     """Whether others should not wait for it: by how many vectors it will compare, at most."""
     cdef size_t nodes = graph.count, each = graph.vector_bytes + NODE_BYTES, size = 0
     if plan.asked != NULL and nodes:
-        attributes_of(node_at(graph, 0).record, &size)  # which stand for all others'
+        attributes_of(node_at(graph, 0), &size)  # which stand for all others'
         each += FILTER_BYTES + size
     if not plan.is_scan:
         nodes = min(nodes, min(plan.condition.effort if plan.asked != NULL else plan.count, nodes) * graph.links_max)
@@ -182,20 +182,20 @@ cdef int _reply_found(Request request, const Graph* graph, const Search* search,
     cdef size_t at, size, replied = 0, start = request.out_bytes
     cdef bint is_map = request.version == 3 and (question.has_scores or question.has_attributes)
     cdef float distance
-    cdef const char* member
+    cdef const Node* node
     cdef const char* attributes
     for at in range(min(search.found.count, <size_t> question.count)):
         distance = distance_in(search.found.keys[at])
         if distance / 2 > question.farthest:
             break
-        member = node_at(graph, place_in(search.found.keys[at])).record
-        request.reply_bulk(key_of(member), key_bytes(member))
+        node = node_at(graph, place_in(search.found.keys[at]))
+        request.reply_bulk(key_of(node.record), key_bytes(node.record))
         if is_map and question.has_scores and question.has_attributes:
             request.reply_length(c"*", 2)
         if question.has_scores:
             request.reply_double(1 - <double> distance / 2)
         if question.has_attributes:
-            attributes = attributes_of(member, &size)
+            attributes = attributes_of(node, &size)
             if size:
                 request.reply_bulk(attributes, size)
             else:

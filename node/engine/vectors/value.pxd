@@ -4,10 +4,10 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.ranking cimport Ranking
-from node.engine.records cimport big_value, is_big, value_bytes, value_of
+from node.engine.records cimport big_value, is_big, value_of
 from node.engine.table cimport Table
 from node.engine.values cimport Type, Value
-from node.engine.vectors.nodes cimport Graph, Point
+from node.engine.vectors.nodes cimport Graph, Node, Point, node_at
 
 cdef enum:
     PLACE_BYTES = 4
@@ -16,7 +16,7 @@ cdef enum:
 
 cdef struct VectorSet:
     Value head
-    Table table  # members: the place of each in the graph, and behind it its attributes
+    Table table  # members: the place of each in the graph
     Ranking ranking  # the same in alphabetical order
     Graph graph
     uint32_t given_dimensions  # of vectors before they are reduced; 0: they are not
@@ -43,15 +43,12 @@ cdef inline uint32_t place_of_member(const char* member) noexcept nogil:
     return place
 
 
-cdef inline const char* attributes_of(const char* member, size_t* size) noexcept nogil:
-    size[0] = value_bytes(member) - PLACE_BYTES
-    return value_of(member) + PLACE_BYTES
+cdef inline Node* node_of(const VectorSet* set, const char* member) noexcept nogil:
+    return node_at(&set.graph, place_of_member(member))
 
 
 cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dimensions, uint32_t links_max) noexcept nogil
-cdef char* new_member(
-    const char* name, size_t size, uint32_t place, const char* attributes, size_t attributes_size
-) noexcept nogil
+cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t place) noexcept nogil
 cdef char* find_member(const VectorSet* set, const char* name, size_t size) noexcept nogil
 cdef bint add_vector(
     VectorSet* set, const char* name, size_t size, const Point* point, float length, size_t effort

@@ -2,7 +2,7 @@
 """Vector sets: members that have a vector each, and attributes, a text in JSON.
 
 A set is always a big value: a table of its members, their alphabetical order, and the graph of their vectors. A member's record
-begins with the place of its vector in the graph, which refers back to the record.
+has the place of its node in the graph, which has the attributes and refers back to the record. So a record never moves.
 
 Vectors can be reduced to fewer dimensions, by the signs of a Hadamard matrix as in Redis: the product of row i and the vector,
 in which component j counts negative when i and j have an odd number of bits in common. That is a Walsh-Hadamard transform,
@@ -17,15 +17,13 @@ from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memset
 
 from node.engine.memory cimport allocate
-from node.engine.ranking cimport (
-    Entry, Place, add_entry, close_chunks, entry_in, entry_of, fill, move_on, ranking_bytes, take_entry,
-)
-from node.engine.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes, stretched_record
-from node.engine.table cimport (
-    close_some, find, following, hash_of, insert, open_table, put_back, record_at, table_bytes, take,
-)
+from node.engine.ranking cimport Entry, Place, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
+from node.engine.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes
+from node.engine.table cimport close_some, find, following, hash_of, insert, open_table, record_at, table_bytes, take
 from node.engine.vectors.graph cimport add_node, remove_node
-from node.engine.vectors.nodes cimport close_nodes, copy_graph, graph_bytes, node_at, open_graph, peak_at, vector_at
+from node.engine.vectors.nodes cimport (
+    Attributes, attributes_bytes, close_nodes, copy_graph, graph_bytes, open_graph, peak_at, put_attributes, vector_at,
+)
 from node.engine.vectors.search cimport Search, close_search
 from node.engine.vectors.shared cimport hold_searches, let_go_on
 
@@ -49,14 +47,11 @@ cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dim
 # Members
 
 
-cdef char* new_member(
-    const char* name, size_t size, uint32_t place, const char* attributes, size_t attributes_size
-) noexcept nogil:
-    """The record of a member."""
+cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t place) noexcept nogil:
+    """Adds one that is not there, whose node is yet to come; returns its record."""
     cdef char* member = new_record(name, size, STRING, <const char*> &place, PLACE_BYTES, 0, NULL)
-    if attributes_size:
-        member = stretched_record(member, PLACE_BYTES, 0, attributes_size)
-        memcpy(value_of(member) + PLACE_BYTES, attributes, attributes_size)
+    insert(&set.table, member, hash_of(name, size))
+    add_entry(&set.ranking, member, 0)
     return member
 
 
@@ -72,11 +67,10 @@ cdef bint add_vector(
     """Gives a member a vector, which must be in the graph's form; whether the member is new. `effort` is `add_node`'s."""
     cdef char* member = find_member(set, name, size)
     cdef uint32_t place = 0
+    cdef Attributes* attributes = NULL
     cdef bint is_new = member == NULL, is_shared
     if is_new:
-        member = new_member(name, size, place, NULL, 0)
-        insert(&set.table, member, hash_of(name, size))
-        add_entry(&set.ranking, member, 0)
+        member = new_member(set, name, size, place)
     else:
         place = place_of_member(member)
         if (
@@ -87,8 +81,11 @@ cdef bint add_vector(
             return False
     is_shared = hold_searches(&set.graph)
     if not is_new:
+        attributes = node_at(&set.graph, place).attributes
+        node_at(&set.graph, place).attributes = NULL
         remove_node(&set.graph, place)
-    add_node(&set.graph, &_search, point, length, member, effort)
+    place = add_node(&set.graph, &_search, point, length, member, effort)
+    node_at(&set.graph, place).attributes = attributes
     if is_shared:
         let_go_on(&set.graph)
     close_search(&_search)
@@ -103,8 +100,8 @@ cdef bint remove_vector(VectorSet* set, const char* name, size_t size) noexcept 
         return False
     is_shared = hold_searches(&set.graph)
     take_entry(&set.ranking, member, 0)
+    set.attribute_count -= node_of(set, member).attributes != NULL
     remove_node(&set.graph, place_of_member(member))
-    set.attribute_count -= value_bytes(member) > PLACE_BYTES
     free_record(member)
     if is_shared:
         let_go_on(&set.graph)
@@ -113,23 +110,15 @@ cdef bint remove_vector(VectorSet* set, const char* name, size_t size) noexcept 
 
 cdef bint set_attributes(VectorSet* set, const char* name, size_t size, const char* text, size_t text_size) noexcept nogil:
     """Gives a member attributes, an empty text for none; False when it is not there."""
-    cdef uint64_t* entry = find(&set.table, name, size, hash_of(name, size))
-    cdef Entry* ranked
-    cdef char* member
-    cdef size_t old_size
+    cdef const char* member = find_member(set, name, size)
+    cdef Node* node
     cdef bint is_shared
-    if entry == NULL:
+    if member == NULL:
         return False
     is_shared = hold_searches(&set.graph)
-    member = record_at(entry)
-    ranked = entry_of(&set.ranking, member, 0)
-    old_size = value_bytes(member) - PLACE_BYTES
-    member = stretched_record(member, PLACE_BYTES, old_size, text_size)
-    memcpy(value_of(member) + PLACE_BYTES, text, text_size)
-    set.attribute_count += (text_size > 0) - (old_size > 0)
-    ranked.record = member
-    put_back(entry, member)
-    node_at(&set.graph, place_of_member(member)).record = member
+    node = node_of(set, member)
+    set.attribute_count += (text_size > 0) - (node.attributes != NULL)
+    put_attributes(node, text, text_size)
     if is_shared:
         let_go_on(&set.graph)
     return True
@@ -186,7 +175,7 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
     cdef size_t total = 0, seen = 0, bucket = 0, place = 0
     cdef const char* record = following(&set.table, &bucket, &place)
     while record != NULL and (seen < samples or not samples):
-        total += record_bytes(record)
+        total += record_bytes(record) + attributes_bytes(node_of(set, record))
         seen += 1
         record = following(&set.table, &bucket, &place)
     if seen:
@@ -213,9 +202,9 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     place.chunk = place.at = 0
     for rank in range(set.ranking.count):
         record = entry_in(&set.ranking, &place).record
-        copied = changed_record(record, STRING, value_of(record), value_bytes(record))
+        copied = changed_record(record, STRING, value_of(record), PLACE_BYTES)
         insert(&other.table, copied, hash_of(key_of(record), key_bytes(record)))
-        node_at(&other.graph, place_of_member(copied)).record = copied
+        node_of(other, copied).record = copied
         entries[rank].score, entries[rank].record = 0, copied
         move_on(&set.ranking, &place)
     fill(&other.ranking, entries, set.ranking.count)
