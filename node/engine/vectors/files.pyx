@@ -456,7 +456,8 @@ cdef bint _read_all(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
     if balance:
         return refuse(data, b"a vector set with a link in one direction")
     if draft.is_cut:
-        make_mutual(&draft.set.graph)
+        for place in range(<uint32_t> draft.count):
+            make_mutual(&draft.set.graph, place)
     return True
 
 

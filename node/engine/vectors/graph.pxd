@@ -11,4 +11,4 @@ cdef uint32_t add_node(
 ) noexcept nogil
 cdef void remove_node(Graph* graph, uint32_t place) noexcept nogil
 cdef void move_node(const Graph* graph, uint32_t place, uint32_t to) noexcept nogil
-cdef void make_mutual(const Graph* graph) noexcept nogil
+cdef void make_mutual(const Graph* graph, uint32_t place) noexcept nogil

@@ -20,7 +20,7 @@ from node.engine.memory cimport allocate
 from node.engine.random cimport next_random
 from node.engine.records cimport value_of
 from node.engine.vectors.nodes cimport (
-    LEVEL_MAX, LINKS_MAX, Node, distance_to, free_last, links_in, new_node, node_at, point_at, slot_at,
+    LEVEL_MAX, LINKS_MAX, Node, distance_to, free_last, links_in, new_node, node_at, own_slot, point_at,
 )
 from node.engine.vectors.search cimport approach, key_of, place_in, search_layer, sort_keys
 from node.engine.vectors.shared cimport last_goes, node_moved
@@ -207,7 +207,7 @@ cdef void move_node(const Graph* graph, uint32_t place, uint32_t to) noexcept no
                 if near_links[other] == place:
                     near_links[other] = to
     _swap(<char*> node, <char*> node_at(graph, to), graph.node_bytes)
-    _swap(slot_at(graph, place), slot_at(graph, to), graph.slot_bytes)
+    _swap(own_slot(graph, place), own_slot(graph, to), graph.slot_bytes)
     memcpy(value_of(node_at(graph, to).record), &to, sizeof(to))
     memcpy(value_of(node_at(graph, place).record), &place, sizeof(place))
     if graph.searches != NULL:
@@ -336,16 +336,15 @@ cdef void remove_node(Graph* graph, uint32_t place) noexcept nogil:
         graph.top = 0
 
 
-cdef void make_mutual(const Graph* graph) noexcept nogil:
-    """Removes links in one direction, which a file leaves where nodes have more of them there than we have room for."""
-    cdef uint32_t place, count, at, kept
+cdef void make_mutual(const Graph* graph, uint32_t place) noexcept nogil:
+    """Removes a node's links in one direction, which a file leaves where nodes have more of them there than we have room for."""
+    cdef uint32_t count, at, kept
     cdef uint32_t* links
     cdef int layer
-    for place in range(graph.count):
-        for layer in range(node_at(graph, place).level + 1):
-            links = links_in(graph, node_at(graph, place), layer, &count)
-            kept = 0
-            for at in range(count):
-                links[kept] = links[at]
-                kept += _is_linked(graph, links[at], place, layer)
-            _set_degree(graph, place, layer, kept)
+    for layer in range(node_at(graph, place).level + 1):
+        links = links_in(graph, node_at(graph, place), layer, &count)
+        kept = 0
+        for at in range(count):
+            links[kept] = links[at]
+            kept += _is_linked(graph, links[at], place, layer)
+        _set_degree(graph, place, layer, kept)

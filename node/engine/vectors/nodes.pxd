@@ -43,8 +43,13 @@ cdef struct Node:
     uint32_t links[1]  # there is room for twice `links_max`
 
 
+cdef struct Chunk:
+    char* slots  # with vectors; a graph shares them with its copies until one of them writes there
+    char* nodes
+
+
 cdef struct Graph:
-    char** chunks  # each has vectors and nodes for so many places
+    Chunk* chunks  # each for so many places
     size_t chunk_count
     uint32_t places
     int shift
@@ -54,20 +59,21 @@ cdef struct Graph:
     int level_bits  # a node in so many to the power of two is in the next layer, too
     int top  # the highest layer; the node at the first place is there, and searches begin with it
     uint64_t last_id  # how many nodes were ever added
-    size_t vector_bytes, node_bytes, nodes_at
+    size_t vector_bytes, node_bytes
     size_t slot_bytes, slot_lead  # a vector stands in a slot, of BYTES behind its peak, which takes this lead
     void* searches  # the first `Search` that goes on in a thread: see shared.pyx; NULL: there is none
 
 
-cdef inline char* chunk_of(const Graph* graph, uint32_t place) noexcept nogil:
-    return graph.chunks[place >> graph.shift]
+cdef inline Chunk* chunk_of(const Graph* graph, uint32_t place) noexcept nogil:
+    return &graph.chunks[place >> graph.shift]
 
 
-cdef inline char* slot_at(const Graph* graph, uint32_t place) noexcept nogil:
-    return chunk_of(graph, place) + (place & (graph.places - 1)) * graph.slot_bytes
+cdef inline const char* slot_at(const Graph* graph, uint32_t place) noexcept nogil:
+    """To be read; `own_slot` is for writing."""
+    return chunk_of(graph, place).slots + (place & (graph.places - 1)) * graph.slot_bytes
 
 
-cdef inline char* vector_at(const Graph* graph, uint32_t place) noexcept nogil:
+cdef inline const char* vector_at(const Graph* graph, uint32_t place) noexcept nogil:
     return slot_at(graph, place) + graph.slot_lead
 
 
@@ -78,11 +84,11 @@ cdef inline float peak_at(const Graph* graph, uint32_t place) noexcept nogil:
 cdef inline void set_peak(const Graph* graph, uint32_t place, float peak) noexcept nogil:
     """Of a form without peaks it is forgotten."""
     if graph.form == BYTES:
-        (<float*> slot_at(graph, place))[0] = peak
+        (<float*> own_slot(graph, place))[0] = peak
 
 
 cdef inline Node* node_at(const Graph* graph, uint32_t place) noexcept nogil:
-    return <Node*> (chunk_of(graph, place) + graph.nodes_at + (place & (graph.places - 1)) * graph.node_bytes)
+    return <Node*> (chunk_of(graph, place).nodes + (place & (graph.places - 1)) * graph.node_bytes)
 
 
 cdef inline const char* attributes_of(const Node* node, size_t* size) noexcept nogil:
@@ -126,6 +132,7 @@ cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t p
     ) * 2 / <float> graph.dimensions
 
 
+cdef char* own_slot(const Graph* graph, uint32_t place) noexcept nogil
 cdef size_t form_bytes(int form, uint32_t dimensions) noexcept nogil
 cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links_max) noexcept nogil
 cdef bint close_nodes(Graph* graph) noexcept nogil

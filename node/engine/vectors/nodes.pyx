@@ -8,6 +8,9 @@ Nodes have places from 0 on without a gap, so a link takes 4 bytes, and a random
 kilobytes hold them; a small graph has one, which grows. In a chunk all vectors stand beside each other, since a search
 reads ten of them for one node's links.
 
+A copy of a graph has nodes of its own and shares the vectors, which are most of it. Who writes a vector into a shared chunk copies
+that chunk's vectors first.
+
 Source: Redis 8's page on vector sets, and VEMB … RAW there, for the forms.
 """
 
@@ -21,6 +24,7 @@ from node.engine.memory cimport allocate, block_bytes, give_block, resized, take
 cdef enum:
     CHUNK_BYTES = 1 << 18
     FIRST_PLACES = 2
+    OWNERS_BYTES = 16  # before a chunk's slots, which stay aligned
     CLOSED_NODES = 1000  # that are freed at a time
 
 
@@ -35,11 +39,42 @@ cdef void _lay_out(Graph* graph, uint32_t places) noexcept nogil:
     while places > 1:
         places >>= 1
         graph.shift += 1
-    graph.nodes_at = (graph.places * graph.slot_bytes + 7) & ~<size_t> 7
 
 
 cdef inline size_t _chunk_bytes(const Graph* graph) noexcept nogil:
-    return graph.nodes_at + graph.places * graph.node_bytes
+    return OWNERS_BYTES + graph.places * (graph.slot_bytes + graph.node_bytes)
+
+
+cdef inline size_t* _owners(char* slots) noexcept nogil:
+    """How many graphs have them."""
+    return <size_t*> (slots - OWNERS_BYTES)
+
+
+cdef char* _new_slots(const Graph* graph) noexcept nogil:
+    cdef char* slots = <char*> allocate(OWNERS_BYTES + graph.places * graph.slot_bytes) + OWNERS_BYTES
+    _owners(slots)[0] = 1
+    return slots
+
+
+cdef void _release_slots(char* slots) noexcept nogil:
+    _owners(slots)[0] -= 1
+    if not _owners(slots)[0]:
+        free(_owners(slots))
+
+
+cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t places) noexcept nogil:
+    """Gives a chunk slots that no other graph has, with what was at its first `places`."""
+    cdef char* slots = _new_slots(graph)
+    memcpy(slots, chunk.slots, places * graph.slot_bytes)
+    _release_slots(chunk.slots)
+    chunk.slots = slots
+
+
+cdef char* own_slot(const Graph* graph, uint32_t place) noexcept nogil:
+    """A slot to be written."""
+    if _owners(chunk_of(graph, place).slots)[0] > 1:
+        _renew_slots(graph, chunk_of(graph, place), graph.places)
+    return <char*> slot_at(graph, place)
 
 
 cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links_max) noexcept nogil:
@@ -76,28 +111,30 @@ cdef size_t graph_bytes(const Graph* graph) noexcept nogil:
     """The memory it takes; members are the table's. Upper layers are guessed by their share."""
     cdef size_t uppers = graph.count >> graph.level_bits
     return (
-        graph.chunk_count * (_chunk_bytes(graph) + sizeof(char*)) + uppers * block_bytes(_upper_bytes(graph, 1))
+        graph.chunk_count * (_chunk_bytes(graph) + sizeof(Chunk)) + uppers * block_bytes(_upper_bytes(graph, 1))
     )
+
+
+cdef Chunk* _add_chunk(Graph* graph, char* slots) noexcept nogil:
+    cdef Chunk* chunk
+    if not graph.chunk_count & (graph.chunk_count - 1):  # their list has room for a power of two
+        graph.chunks = <Chunk*> resized(graph.chunks, max(2 * graph.chunk_count, <size_t> 1) * sizeof(Chunk))
+    chunk = &graph.chunks[graph.chunk_count]
+    chunk.slots, chunk.nodes = slots, <char*> allocate(graph.places * graph.node_bytes)
+    graph.chunk_count += 1
+    return chunk
 
 
 cdef void _make_room(Graph* graph) noexcept nogil:
     """For one node more."""
-    cdef Graph old = graph[0]
-    cdef char* chunk
     if graph.count < graph.chunk_count * graph.places:
         return
     if graph.chunk_count == 1 and 2 * _chunk_bytes(graph) <= CHUNK_BYTES:
         _lay_out(graph, 2 * graph.places)
-        chunk = <char*> allocate(_chunk_bytes(graph))
-        memcpy(chunk, old.chunks[0], old.count * old.slot_bytes)
-        memcpy(chunk + graph.nodes_at, old.chunks[0] + old.nodes_at, old.count * old.node_bytes)
-        free(graph.chunks[0])
-        graph.chunks[0] = chunk
-        return
-    if not graph.chunk_count & (graph.chunk_count - 1):  # their list has room for a power of two
-        graph.chunks = <char**> resized(graph.chunks, max(2 * graph.chunk_count, <size_t> 1) * sizeof(char*))
-    graph.chunks[graph.chunk_count] = <char*> allocate(_chunk_bytes(graph))
-    graph.chunk_count += 1
+        _renew_slots(graph, graph.chunks, graph.count)
+        graph.chunks.nodes = <char*> resized(graph.chunks.nodes, graph.places * graph.node_bytes)
+    else:
+        _add_chunk(graph, _new_slots(graph))
 
 
 cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* record, int level) noexcept nogil:
@@ -106,7 +143,7 @@ cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* rec
     cdef Node* node
     _make_room(graph)
     graph.count += 1
-    memcpy(vector_at(graph, place), point.vector, graph.vector_bytes)
+    memcpy(own_slot(graph, place) + graph.slot_lead, point.vector, graph.vector_bytes)
     set_peak(graph, place, point.peak)
     node = node_at(graph, place)
     node.record, node.length, node.count, node.level, node.upper = record, length, 0, <uint8_t> level, NULL
@@ -143,7 +180,8 @@ cdef void free_last(Graph* graph) noexcept nogil:
     graph.count -= 1
     if graph.count <= (graph.chunk_count - 1) * graph.places:
         graph.chunk_count -= 1
-        free(graph.chunks[graph.chunk_count])
+        _release_slots(graph.chunks[graph.chunk_count].slots)
+        free(graph.chunks[graph.chunk_count].nodes)
 
 
 cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
@@ -154,12 +192,10 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
     cdef char* upper
     cdef const char* attributes
     other[0] = graph[0]
-    other.chunks = NULL
+    other.chunks, other.chunk_count, other.searches = NULL, 0, NULL
     for at in range(graph.chunk_count):
-        if not at & (at - 1):
-            other.chunks = <char**> resized(other.chunks, max(2 * at, <size_t> 1) * sizeof(char*))
-        other.chunks[at] = <char*> allocate(_chunk_bytes(graph))
-        memcpy(other.chunks[at], graph.chunks[at], _chunk_bytes(graph))
+        _owners(graph.chunks[at].slots)[0] += 1
+        memcpy(_add_chunk(other, graph.chunks[at].slots).nodes, graph.chunks[at].nodes, graph.places * graph.node_bytes)
     for place in range(graph.count):
         node = node_at(other, place)
         attributes = attributes_of(node, &size)

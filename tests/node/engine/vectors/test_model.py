@@ -139,6 +139,34 @@ def test_a_copy_is_a_set_of_its_own(client: Any, node: Node) -> None:
     assert (client.call("VCARD", "v"), client.call("VCARD", "w")) == (500, 100)
 
 
+@pytest.mark.parametrize("count", [1, 4, 700])
+@pytest.mark.parametrize("changed", ["v", "w"])
+def test_a_change_to_a_set_or_its_copy_leaves_the_other_alone(
+    client: Any, node: Node, count: int, changed: str
+) -> None:
+    """They share vectors at first; 700 of these take several chunks."""
+    rng = random.Random(count)
+
+    def add(key: str, number: int) -> None:
+        vector = blob([rng.gauss(0, 1) for _ in range(300)])
+        client.call("VADD", key, "FP32", vector, number, "NOQUANT", "EF", 8, "SETATTR", rng.random())
+
+    for number in range(count):
+        add("v", number)
+    client.call("COPY", "v", "w")
+    other = "w" if changed == "v" else "v"
+    before = client.call("DUMP", other)
+    for number in range(0, count + 20, 3):
+        add(changed, number)
+        client.call("VREM", changed, number + 1)
+        client.call("VSETATTR", changed, number + 2, "{}")
+    check(node, changed.encode())
+    assert client.call("DUMP", other) == before
+    client.call("DEL", changed)
+    add("later", 0)
+    assert client.call("DUMP", other) == before
+
+
 @pytest.mark.parametrize(("given", "left"), [(100, 60), (64, 64), (5, 1)])
 def test_vectors_are_reduced_by_the_signs_of_a_hadamard_matrix(client: Any, given: int, left: int) -> None:
     rng = random.Random(given)

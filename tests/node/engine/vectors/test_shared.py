@@ -105,6 +105,17 @@ def test_a_set_outlives_its_key_until_the_search_has_ended(filled: Any) -> None:
     assert end(search) == expected
 
 
+def test_a_search_is_not_that_of_a_copy_made_meanwhile(filled: Any) -> None:
+    expected = filled.call("VSIM", "v", "FP32", vector(random.Random(2)), "TRUTH", "COUNT", 3)
+    search = begin(filled, b"TRUTH", b"COUNT", b"3")
+    search.run()
+    filled.call("COPY", "v", "w")
+    for name in expected:
+        filled.call("VREM", "w", name)
+    assert end(search) == expected
+    assert filled.call("VREM", "w", 1) == 1
+
+
 def test_all_members_may_go_meanwhile(filled: Any) -> None:
     search = begin(filled, b"TRUTH", b"COUNT", b"3")
     for number in range(COUNT):
