@@ -26,7 +26,7 @@ from node.engine.memory cimport allocate
 from node.engine.random cimport next_random
 from node.engine.records cimport VALUE, key_bytes, key_of
 from node.engine.table cimport hash_of
-from node.engine.values cimport Loaded, Saving, register_code, release
+from node.engine.values cimport Loaded, Saving, Type, Value, register_code, release
 from node.engine.vectors.graph cimport make_mutual, move_node
 from node.engine.vectors.nodes cimport (
     BITS, DIMENSIONS_MAX, LEVEL_MAX, LINKS_MAX, Graph, Node, Point, attributes_of, links_in, new_node, node_at, peak_at,
@@ -172,9 +172,22 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
 # Reading
 
 
+cdef enum:  # passes over all members, in this order
+    MEMBERS = 0
+    IDS
+    LINKS
+    MUTUAL  # only where links were cut
+    DONE
+
+
 cdef struct Draft:  # a set that is being read
+    Value head  # of a type of its own, so that who gives it up frees all of it
     VectorSet* set
     uint64_t count
+    int phase
+    uint64_t done  # members, in this pass
+    Input members  # where the pass for links is
+    uint64_t balance  # a link adds a number that the same link in the other direction takes away
     bint has_attributes, is_cut  # whether a node has lost links for want of room
     uint32_t first  # the member of the highest layer, which gets the first place
     uint64_t* ids  # by place
@@ -182,6 +195,9 @@ cdef struct Draft:  # a set that is being read
     uint32_t* places  # by ID, as a table with gaps
     uint64_t mask, secret
     Buffer name, attributes, vector  # strings that were not there as they are
+
+
+cdef Type _draft_type
 
 
 cdef inline bint _quick_number(Input* data, uint64_t* number) noexcept nogil:
@@ -328,10 +344,7 @@ cdef inline uint64_t _bucket(const Draft* draft, uint64_t id) noexcept nogil:
     return (mixed ^ mixed >> 32) & draft.mask
 
 
-cdef bint _index_ids(Draft* draft) noexcept nogil:
-    """False when one is there twice."""
-    cdef uint64_t bucket
-    cdef uint32_t place
+cdef void _open_index(Draft* draft) noexcept nogil:
     draft.mask = 1
     while draft.mask < 2 * draft.count:
         draft.mask *= 2
@@ -340,14 +353,17 @@ cdef bint _index_ids(Draft* draft) noexcept nogil:
     draft.mask -= 1
     draft.secret = hash_of("IDs", 3)
     draft.is_ours = True
-    for place in range(<uint32_t> draft.count):
-        draft.is_ours = draft.is_ours and (draft.ids[place] == place + 1 or place + 1 == draft.count)
-        bucket = _bucket(draft, draft.ids[place])
-        while draft.places[bucket] != NOBODY:
-            if draft.ids[draft.places[bucket]] == draft.ids[place]:
-                return False
-            bucket = (bucket + 1) & draft.mask
-        draft.places[bucket] = place
+
+
+cdef bint _index_id(Draft* draft, uint32_t place) noexcept nogil:
+    """False when it is there twice."""
+    cdef uint64_t bucket = _bucket(draft, draft.ids[place])
+    draft.is_ours = draft.is_ours and (draft.ids[place] == place + 1 or place + 1 == draft.count)
+    while draft.places[bucket] != NOBODY:
+        if draft.ids[draft.places[bucket]] == draft.ids[place]:
+            return False
+        bucket = (bucket + 1) & draft.mask
+    draft.places[bucket] = place
     return True
 
 
@@ -365,11 +381,8 @@ cdef inline uint32_t _place_of(const Draft* draft, uint64_t id) noexcept nogil:
 # Links
 
 
-cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint64_t* numbers, uint64_t* balance) noexcept nogil:
-    """A node's links in a layer, as many as there is room for. `numbers` tells how many there still are.
-
-    Each link adds a number to the balance that the same link in the other direction takes away.
-    """
+cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint64_t* numbers) noexcept nogil:
+    """A node's links in a layer, as many as there is room for. `numbers` tells how many there still are."""
     cdef const Graph* graph = &draft.set.graph
     cdef Node* node = node_at(graph, place)
     cdef uint32_t none, other, room = graph.links_max if layer else 2 * graph.links_max
@@ -390,7 +403,7 @@ cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint
             links[at] = other
         mixed = draft.secret ^ (<uint64_t> min(place, other) << 32 | max(place, other)) ^ <uint64_t> layer << 58
         mixed = next_random(&mixed)
-        balance[0] += mixed if place < other else 0 - mixed
+        draft.balance += mixed if place < other else 0 - mixed
     draft.is_cut = draft.is_cut or count > room
     count = min(count, <uint64_t> room)
     if layer:
@@ -400,7 +413,7 @@ cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint
     return True
 
 
-cdef bint _read_links(Input* data, Draft* draft, uint32_t place, uint64_t* balance) noexcept nogil:
+cdef bint _read_links(Input* data, Draft* draft, uint32_t place) noexcept nogil:
     """A node's links, and what else is told of it. The member before that is known."""
     cdef Node* node = node_at(&draft.set.graph, place)
     cdef uint64_t letter, numbers, shape, ignored
@@ -413,7 +426,7 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t place, uint64_t* balan
         return False
     numbers -= 2
     for layer in range(node.level + 1):
-        if not _read_layer(data, draft, place, layer, &numbers, balance):
+        if not _read_layer(data, draft, place, layer, &numbers):
             return False
         if shape >> VERSION_SHIFT & 0xFF:
             numbers -= 1
@@ -431,67 +444,109 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t place, uint64_t* balan
     return True
 
 
-cdef bint _read_all(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
-    """False when something makes no sense; the set, if there is one, is to be released then."""
-    cdef Input members
-    cdef uint64_t balance = 0, id
-    cdef uint32_t place, first
-    if not _read_head(data, draft, bytes):
-        return False
-    members = data[0]
-    for place in range(<uint32_t> draft.count):
-        if not _read_member(data, draft, place):
+# Passes
+
+
+cdef bint _pass_member(Input* data, Draft* draft, uint32_t nth) noexcept nogil:
+    """What the present pass does with a member; False when something makes no sense."""
+    if draft.phase == MEMBERS:
+        return _read_member(data, draft, nth)
+    if draft.phase == IDS:
+        return _index_id(draft, nth) or refuse(data, b"a vector set with an ID that is there twice")
+    if draft.phase == LINKS:
+        if not _read_links(&draft.members, draft, draft.first if nth == 0 else 0 if nth == draft.first else nth):
+            data.wrong = draft.members.wrong
             return False
-    first = draft.first
-    move_node(&draft.set.graph, first, 0)
-    id, draft.ids[0] = draft.ids[0], draft.ids[first]
-    draft.ids[first] = id
-    draft.set.graph.top = node_at(&draft.set.graph, 0).level
-    if not _index_ids(draft):
-        return refuse(data, b"a vector set with an ID that is there twice")
-    for place in range(<uint32_t> draft.count):
-        if not _read_links(&members, draft, first if place == 0 else 0 if place == first else place, &balance):
-            data.wrong = members.wrong
-            return False
-    if balance:
-        return refuse(data, b"a vector set with a link in one direction")
-    if draft.is_cut:
-        for place in range(<uint32_t> draft.count):
-            make_mutual(&draft.set.graph, place)
+    else:
+        make_mutual(&draft.set.graph, nth)
     return True
 
 
-cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
-    cdef Input ahead = data[0]
-    cdef Draft draft
-    cdef uint64_t module
-    cdef bint is_read
-    if not read_length(&ahead, &module):
-        data.missing, data.wrong = ahead.missing, ahead.wrong
-        return False
-    if module != MODULE_ID:
-        return False
-    data.at = ahead.at
-    if not _skip(&ahead):
-        data.missing, data.wrong = ahead.missing, ahead.wrong
-        return False
-    memset(&draft, 0, sizeof(Draft))
-    is_read = _read_all(data, &draft, ahead.at - data.at)
-    if is_read and data.at + 1 != ahead.at:
-        is_read = refuse(data, b"a vector set with something behind its members")
-    if is_read:
-        data.at = ahead.at
-        value.kind = VALUE
-        append(&value.bytes, &draft.set, sizeof(draft.set))
-    elif draft.set != NULL:
+cdef bint _end_pass(Input* data, Draft* draft) noexcept nogil:
+    """Goes on to the next one; False when something makes no sense."""
+    cdef uint64_t letter
+    if draft.phase == MEMBERS:
+        if not read_length(data, &letter):
+            return False
+        if letter != END:
+            return refuse(data, b"a vector set with something behind its members")
+        move_node(&draft.set.graph, draft.first, 0)
+        draft.ids[0], draft.ids[draft.first] = draft.ids[draft.first], draft.ids[0]
+        draft.set.graph.top = node_at(&draft.set.graph, 0).level
+        _open_index(draft)
+    elif draft.phase == LINKS and draft.balance:
+        return refuse(data, b"a vector set with a link in one direction")
+    draft.phase, draft.done = DONE if draft.phase == LINKS and not draft.is_cut else draft.phase + 1, 0
+    return True
+
+
+cdef bint _step(Input* data, Draft* draft) noexcept nogil:
+    cdef uint64_t stop = min(draft.done + max(STEP_BYTES // _member_bytes(&draft.set.graph), <size_t> 1), draft.count)
+    while draft.done < stop:
+        if not _pass_member(data, draft, <uint32_t> draft.done):
+            return False
+        draft.done += 1
+    return draft.done < draft.count or _end_pass(data, draft)
+
+
+cdef inline size_t _member_bytes(const Graph* graph) noexcept nogil:
+    return graph.slot_bytes + graph.node_bytes
+
+
+cdef bint _free_draft(void* value, size_t* _at) noexcept nogil:
+    cdef Draft* draft = <Draft*> value
+    if draft.set != NULL:
         release(&draft.set.head)
     free(draft.ids)
     free(draft.places)
     close(&draft.name)
     close(&draft.attributes)
     close(&draft.vector)
-    return is_read
+    free(draft)
+    return False
 
 
+cdef bint _begin(Input* data, Loaded* value) noexcept nogil:
+    """Makes the draft. False as `Load` answers."""
+    cdef Input ahead = data[0]
+    cdef Draft* draft
+    cdef uint64_t module
+    if not read_length(&ahead, &module):
+        data.missing, data.wrong = ahead.missing, ahead.wrong
+        return False
+    if module != MODULE_ID:
+        return False
+    data.at = ahead.at
+    if not value.in_steps and not _skip(&ahead):
+        data.missing, data.wrong = ahead.missing, ahead.wrong
+        return False
+    draft = <Draft*> allocate(sizeof(Draft))
+    memset(draft, 0, sizeof(Draft))
+    draft.head.type, draft.head.owners = &_draft_type, 1
+    value.draft, value.left = &draft.head, 1
+    if not _read_head(data, draft, (data.end if value.in_steps else ahead.at) - data.at):
+        return False
+    draft.members = data[0]
+    return True
+
+
+cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
+    cdef Draft* draft
+    if value.draft == NULL and not _begin(data, value):
+        return False
+    draft = <Draft*> value.draft
+    while draft.phase != DONE:
+        if not _step(data, draft):
+            return False
+        if value.in_steps and draft.phase != DONE:
+            return True
+    value.kind, value.left, value.draft = VALUE, 0, NULL
+    append(&value.bytes, &draft.set, sizeof(draft.set))
+    draft.set = NULL
+    release(&draft.head)
+    return True
+
+
+_draft_type.free = _free_draft
 vectors_type.save = _save
 register_code(MODULE, _load)

@@ -14,7 +14,8 @@ import redis
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.base.steps import at_once
-from node.rdb.slices import dump_slices
+from node.rdb.errors import RdbError
+from node.rdb.slices import dump_slices, load_slices
 
 FORMS = [["Q8"], ["NOQUANT"], ["BIN"], ["M", 4], ["REDUCE", 6]]
 
@@ -60,6 +61,18 @@ def test_it_is_written_in_steps(client: Any, node: Node) -> None:
     assert b"".join(pieces) == client.call("DUMP", "v")
 
 
+def test_it_is_read_in_steps(client: Any) -> None:
+    fill(client.call, 3000, ["M", 16, "EF", 4], with_attributes=True)
+    client.call("CONFIG", "SET", "rdbcompression", "no")
+    payload = client.call("DUMP", "v")
+    assert len([*load_slices(payload)]) > 15, "others have a turn in between"
+    assert b"".join(at_once(dump_slices(at_once(load_slices(payload))))) == payload
+    given_up = load_slices(payload)
+    for _ in range(12):
+        next(given_up)
+    given_up.close()
+
+
 @pytest.mark.parametrize("options", FORMS)
 def test_redis_reads_ours_and_we_read_its(
     client: Any, node: Node, start_peer: Callable[..., Any], options: list[Any]
@@ -99,7 +112,10 @@ def test_damaged_payloads_are_refused(client: Any, node: Node) -> None:
             client.call("RESTORE", "w", 0, whole, "REPLACE")
         except hiredis.ReplyError:
             refused += 1
+            with pytest.raises(RdbError):
+                at_once(load_slices(whole))
             continue
+        at_once(load_slices(whole))
         for name in client.call("VRANGE", "w", "-", "+"):
             client.call("VSIM", "w", "ELE", name)
             client.call(
