@@ -228,13 +228,11 @@ cdef void _combine(unsigned char* out, size_t size, const Text* texts, int count
     if operation == c"1":
         _keep_single(out, size, texts, count)
         return
-    if operation in (c"B", c"D", c"E"):
-        _combine(out, size, texts + 1, count - 1, c"O")
-        for at in range(size):
-            first = <unsigned char> texts[0].start[at] if at < texts[0].size else 0
-            out[at] = first & out[at] if operation == c"B" else first & ~out[at] if operation == c"D" else out[at] & ~first
-        return
     so_far = <const unsigned char*> texts[0].start
+    if operation in (c"B", c"E"):
+        _combine(out, size, texts + 1, count - 1, c"O")
+        combine(out, out, size, so_far, texts[0].size, size, c"A" if operation == c"B" else c"D")
+        return
     if operation == c"N":
         for at in range(size):
             out[at] = ~so_far[at]

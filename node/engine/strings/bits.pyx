@@ -60,12 +60,18 @@ cdef void combine(
     unsigned char* out, const unsigned char* one, size_t one_size, const unsigned char* other, size_t other_size, size_t size,
     char operation
 ) noexcept nogil:
-    """Combines `size` bytes of two strings, behind whose ends are zeros. `operation` is `A`, `O` or `X`; `out` may be `one`."""
+    """Combines `size` bytes of two strings, behind whose ends are zeros. `operation` is `A`, `O`, `X`, or `D` for bits that
+    `one` alone has; `out` may be `one`.
+    """
     cdef size_t at, both = min(size, min(one_size, other_size)), end = min(size, max(one_size, other_size))
     if operation == c"A":
         for at in range(both):
             out[at] = one[at] & other[at]
         end = both
+    elif operation == c"D":
+        for at in range(both):
+            out[at] = one[at] & ~other[at]
+        end = min(size, one_size)
     elif operation == c"O":
         for at in range(both):
             out[at] = one[at] | other[at]

@@ -170,8 +170,10 @@ cdef bint is_within(const Shape* shape, const Place* place, double* distance) no
     """Whether a place is in the shape, and how far from its centre: a box reaches east and west along the place's latitude."""
     cdef Place beside
     if shape.corners != NULL:
+        if not _is_in_polygon(shape, place):
+            return False
         distance[0] = distance_m(&shape.centre, place)
-        return _is_in_polygon(shape, place)
+        return True
     if shape.height < 0:
         if _latitude_distance_m(shape.centre.latitude, place.latitude) > shape.width * shape.unit_m * SURELY:
             return False  # as most are

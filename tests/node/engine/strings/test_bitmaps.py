@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import random
+from functools import reduce
+from operator import or_
 from typing import Any
 
 import pytest
@@ -65,6 +67,20 @@ def test_combining_agrees_with_bytes_one_by_one(client: Any, operation: str) -> 
         assert client.call("BITOP", operation, "target", *range(len(sources))) == size
         assert (client.call("GET", "target") or b"") == expected.to_bytes(size, "big")
         assert [client.call("GET", number) for number in range(len(sources))] == sources
+
+
+@pytest.mark.parametrize("operation", ["DIFF", "DIFF1", "ANDOR"])
+def test_the_first_string_is_combined_with_all_others(client: Any, operation: str) -> None:
+    rng = random.Random(operation)
+    for _ in range(60):
+        sources = [rng.randbytes(rng.choice(LENGTHS)) for _ in range(rng.randint(2, 4))]
+        client.call("MSET", *(word for pair in enumerate(sources) for word in pair))
+        size = max(map(len, sources))
+        first, *rest = [int.from_bytes(source.ljust(size, b"\0"), "big") for source in sources]
+        others = reduce(or_, rest)
+        expected = {"DIFF": first & ~others, "DIFF1": others & ~first, "ANDOR": first & others}[operation]
+        assert client.call("BITOP", operation, "target", *range(len(sources))) == size
+        assert (client.call("GET", "target") or b"") == expected.to_bytes(size, "big")
 
 
 def test_bits_are_set_and_read_one_by_one(client: Any) -> None:
