@@ -16,8 +16,8 @@ from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport INTEGER, KIND, TIMED, deadline_of, integer_of
 from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request
 from node.engine.strings.options cimport (
-    EX, IFEQ, KEEPTTL, NONE, NX, PERSIST, PX, Options, comparison, expire_string, is_met, read_deadline, read_options,
-    reply_digest, store_string,
+    EX, IFEQ, KEEPTTL, NONE, NX, PERSIST, PX, Options, comparison, is_met, read_deadline, read_options, reply_digest,
+    store_expiring, store_string,
 )
 from node.engine.strings.value cimport Text, find_string, keep_bytes, keep_integer, read_string, string_at
 
@@ -83,13 +83,14 @@ cdef int _set_with_options(Request request) noexcept nogil:
         return 0 if options.get else request.reply_null()
     if options.ttl == KEEPTTL and found == FOUND and key.record[0] & TIMED:
         kept_ms = deadline_of(key.record)
-    store_string(request, &key, 2)
-    if kept_ms:
-        request.set_deadline(&key, kept_ms)
     if deadline_ms:
-        expire_string(request, &key, 2, deadline_ms)
-    elif options.get or options.compared:
-        _retell_set(request, &options)
+        store_expiring(request, &key, 2, deadline_ms)
+    else:
+        store_string(request, &key, 2)
+        if kept_ms:
+            request.set_deadline(&key, kept_ms)
+        if options.get or options.compared:
+            _retell_set(request, &options)
     return 0 if options.get else _ok(request)
 
 
@@ -120,8 +121,7 @@ cdef int _set_with_ttl(Request request, int unit, const char* why) noexcept nogi
     if not read_deadline(request, 2, unit, why, &deadline_ms):
         return 0
     request.find(&key, 1)
-    store_string(request, &key, 3)
-    expire_string(request, &key, 3, deadline_ms)
+    store_expiring(request, &key, 3, deadline_ms)
     return _ok(request)
 
 

@@ -38,4 +38,4 @@ cdef bint read_deadline(Request request, int word, int unit, const char* why, in
 cdef int is_met(Request request, int condition, int compared, const Text* text) noexcept nogil
 cdef void reply_digest(Request request, const Text* text) noexcept nogil
 cdef void store_string(Request request, Key* key, int word) noexcept nogil
-cdef void expire_string(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil
+cdef void store_expiring(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil

@@ -11,9 +11,10 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcmp
 
-from node.engine.numbers cimport write_integer
+from node.engine.numbers cimport parse_integer, write_integer
+from node.engine.records cimport INTEGER, KIND, STRING, STRING_BYTES_MAX, TIMED
 from node.engine.request cimport REFUSED
-from node.engine.strings.value cimport put_string
+from node.engine.strings.value cimport keep_bytes, keep_integer, put_string
 
 cdef enum:
     DIGEST_DIGITS = 16
@@ -37,9 +38,28 @@ cdef bint read_deadline(Request request, int word, int unit, const char* why, in
     return True
 
 
-cdef void expire_string(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil:
-    """Gives a key just set its deadline; replicas are told both in one SET."""
+cdef bint _store_in_place(Request request, Key* key, int word) noexcept nogil:
+    """Gives a short string that has a deadline another value, and leaves the deadline: to change that is cheaper than to take it away
+    and give another. False for all that `store_string` has more to do about.
+    """
+    cdef int64_t number
+    if key.record == NULL or not key.record[0] & TIMED or key.record[0] & KIND not in (STRING, INTEGER):
+        return False
+    if request.sizes[word] > STRING_BYTES_MAX or request.noted or request.notes_replaced:
+        return False
+    if parse_integer(request.words[word], request.sizes[word], &number):
+        keep_integer(request, key, number)
+    else:
+        keep_bytes(request, key, request.words[word], request.sizes[word])
+    request.changed(key, c"$", b"set")
+    return True
+
+
+cdef void store_expiring(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil:
+    """Sets a key to the string at the word `value`, with a deadline; replicas are told both in one SET."""
     cdef char[20] text
+    if not _store_in_place(request, key, value):
+        store_string(request, key, value)
     request.set_deadline(key, deadline_ms)
     request.changed(key, c"g", b"expire")
     request.retell(5)

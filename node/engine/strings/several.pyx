@@ -11,7 +11,7 @@ from node.engine.numbers cimport parse_integer
 from node.engine.records cimport TIMED, deadline_of
 from node.engine.request cimport Key, Request
 from node.engine.strings.options cimport (
-    KEEPTTL, NONE, NX, Options, expire_string, read_deadline, read_options, store_string,
+    KEEPTTL, NONE, NX, Options, read_deadline, read_options, store_expiring, store_string,
 )
 from node.engine.strings.value cimport Text, string_at
 
@@ -65,10 +65,10 @@ cdef void _set_one(Request request, int word, bint keeps, int64_t deadline_ms) n
     cdef int64_t kept_ms = 0
     if request.find(&key, word) and keeps and key.record[0] & TIMED:
         kept_ms = deadline_of(key.record)
-    store_string(request, &key, word + 1)
     if deadline_ms:
-        expire_string(request, &key, word + 1, deadline_ms)
+        store_expiring(request, &key, word + 1, deadline_ms)
         return
+    store_string(request, &key, word + 1)
     if kept_ms:
         request.set_deadline(&key, kept_ms)
     request.retell(4 if keeps else 3)

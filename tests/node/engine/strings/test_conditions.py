@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import Any
 
 import pytest
@@ -29,3 +30,21 @@ def test_replicas_are_told_what_every_version_knows(client: Any, words: str, exp
     client.call(*words.split())
     client.node.reactor.settle()
     assert [each for each in told if each not in ("MULTI", "EXEC")] == expected
+
+
+@pytest.mark.parametrize("request_", ["SET k {} EX 500", "SETEX k 500 {}", "MSETEX 1 k {} EX 500"])
+def test_a_key_with_a_deadline_is_set_as_a_new_one_is(client: Any, request_: str) -> None:
+    def told(value: str) -> list[object]:
+        client.call(*request_.format(value).split())
+        return [client.call("GET", "k"), client.call("OBJECT", "ENCODING", "k"), client.call("TTL", "k")]
+
+    values = ["5", "007", "short", "x" * 44, "x" * 300, "x" * 100_000]
+    before = [("SET", "k", each) for each in values] + [("SETRANGE", "k", 0, "edited"), ("RPUSH", "k", 1)]
+    for value, making in product(values, before):
+        client.call("DEL", "k")
+        expected = told(value)
+        client.call("DEL", "k")
+        client.call(*making)
+        client.call("EXPIRE", "k", 9000)
+        assert told(value) == expected
+        assert b"keys=1,expires=1," in client.call("INFO", "keyspace")
