@@ -160,6 +160,7 @@ class Life:
         nursery.start_soon(parts.moving.run)
         nursery.start_soon(parts.loads.run)
         nursery.start_soon(parts.searches.run)
+        nursery.start_soon(parts.scripting.debugger.run)
         if parts.cluster is not None:
             nursery.start_soon(parts.cluster.run, bus_listeners)
         if parts.migrations is not None:

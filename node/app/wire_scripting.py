@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from node.app.parts import Parts
+from node.base.integers import INT64_MAX
+from node.scripting.debugger import DebuggerDeps
 from node.scripting.runs import ScriptDeps
 from node.server import gates
 from node.server.data_plane import make_calls
 from node.session.session import Session
+
+_DEBUGGING = "script_debugger"  # the reason of a pause
 
 
 def wire_scripts(parts: Parts) -> None:
@@ -31,7 +37,31 @@ def wire_scripts(parts: Parts) -> None:
         is_full=lambda: _is_full(parts),
     )
     parts.scripting.connect(deps)
-    parts.clients.on_removed.append(lambda session: parts.scripting.want_debugger(session, wanted=False))
+    _wire_debugger(parts)
+
+
+def _wire_debugger(parts: Parts) -> None:
+    after, clients, migrations = parts.after, parts.clients, parts.migrations
+
+    def tell_only(sink: Callable[[int, list[bytes]], None]) -> None:
+        after.sinks[:] = [sink]
+        after.files.clear()
+        after.watchers.clear()
+
+    def hold_writes(holds: bool) -> None:
+        if holds:
+            clients.pause(_DEBUGGING, INT64_MAX, all_commands=False)
+        else:
+            clients.unpause(_DEBUGGING)
+
+    def may_write() -> bool:
+        return set(clients.pauses()) == {_DEBUGGING} and (migrations is None or not migrations.is_holding)
+
+    debugger = parts.scripting.debugger
+    debugger.deps = DebuggerDeps(
+        parts.forks.fork, tell_only, hold_writes, may_write, parts.clock.update, parts.reactor.settle
+    )
+    clients.on_removed.append(debugger.forget)
 
 
 def _is_full(parts: Parts) -> bool:

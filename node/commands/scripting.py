@@ -154,7 +154,10 @@ def script_debug(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     mode = argv[2].upper()
     if mode not in (b"YES", b"SYNC", b"NO"):
         raise CommandError(b"ERR Use SCRIPT DEBUG YES/SYNC/NO")
-    scripting.want_debugger(call.session, mode != b"NO")
+    if mode == b"NO":
+        scripting.debugger.forget(call.session)
+    else:
+        scripting.debugger.want(call.session, keeps=mode == b"SYNC")
     return OK
 
 

@@ -7,7 +7,7 @@ class Calls(Commands):
         self,
         runs: object,
         service: object,
-        refused: set[int],
+        debugged: set[int],
         collect_bytes: int,
         script: type,
         interpreter: type,

@@ -51,11 +51,10 @@ cdef class Calls(Commands):
     cdef Plane clients, plane  # `plane` is for what is called
     cdef object runs, service, scripts
     cdef dict by_text, by_name  # of scripts
-    cdef set refused
+    cdef set debugged
     cdef size_t collect_bytes
     cdef object session  # of the script that runs, None while there is none
     cdef object run, put  # see node.scripting.runs; None while Python need not know of it
-    cdef bytes reply  # of the last command that Python ran
     # What begins a run that Python does not know
     cdef object name, flags
     cdef bint is_function, read_only
@@ -71,12 +70,12 @@ cdef class Calls(Commands):
         self.clients, self.plane = clients, clients.within
         clients.scripts = self
 
-    def connect(self, runs, service, set refused, size_t collect_bytes, script: type, interpreter: type):
-        """`service` is node.scripting.service's; `refused` has sessions whose next script it will not run. A state of Lua that
+    def connect(self, runs, service, set debugged, size_t collect_bytes, script: type, interpreter: type):
+        """`service` is node.scripting.service's; `debugged` has the sessions that want the debugger. A state of Lua that
         holds more than `collect_bytes` after a script is asked to collect.
         """
-        self.runs, self.service, self.refused, self.collect_bytes = runs, service, refused, collect_bytes
-        self.scripts = service.scripts
+        self.runs, self.service, self.debugged, self.collect_bytes = runs, service, debugged, collect_bytes
+        self.call, self.scripts = runs.call, service.scripts
         self.by_text, self.by_name = self.scripts.by_text, self.scripts.by_name
         at.script_name, at.script_flags = place_of(script, "name"), place_of(script, "flags")
         at.script_interpreter, at.script_is_kept = place_of(script, "interpreter"), place_of(script, "is_kept")
@@ -171,7 +170,6 @@ cdef class Calls(Commands):
     cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1:
         cdef Plane plane = self.plane
         cdef Native native
-        cdef list words
         cdef size_t size = _take_request(plane, state) if self.is_open else 0
         if size and (self.is_bound or self._bind()):
             native = find(plane)
@@ -185,13 +183,8 @@ cdef class Calls(Commands):
                     end_run(plane, self.session)
                     reply[0], reply_bytes[0] = plane.out, plane.out_bytes
                     return True
-        words = _words_on(state)
-        if words is None:
-            return False
         self.leave()
-        self.reply = self.runs.call(words)
-        reply[0], reply_bytes[0] = PyBytes_AS_STRING(self.reply), PyBytes_GET_SIZE(self.reply)
-        return True
+        return Commands.serve(self, state, speaks_resp3, reply, reply_bytes)
 
 
 cdef size_t _take_request(Plane plane, State* state) noexcept:
@@ -224,21 +217,6 @@ cdef size_t _take_request(Plane plane, State* state) noexcept:
     return out - start
 
 
-cdef list _words_on(State* state):
-    """The request on Lua's stack for Python; None when it is none."""
-    cdef char[DOUBLE_BYTES_MAX] digits
-    cdef const char* text
-    cdef size_t size
-    cdef list words = []
-    cdef int place
-    for place in range(1, lua.gettop(state) + 1):
-        text = argument_at(state, place, digits, &size)
-        if text == NULL:
-            return None
-        words.append(PyBytes_FromStringAndSize(text, size))
-    return words
-
-
 # EVAL, FCALL and their kin
 
 cdef enum:  # node.scripting.script_flags
@@ -266,7 +244,7 @@ cdef int _run(Plane plane, bytes name, script_flags, int library, object interpr
     cdef int word, key_count = given_keys(plane), slot = ANY_SLOT
     cdef long flags
     cdef bint may_write = not read_only
-    if calls.refused or plane.is_subscribed or key_count < 0 or not _takes_keys(plane, key_count):
+    if calls.debugged or plane.is_subscribed or key_count < 0 or not _takes_keys(plane, key_count):
         return PASS
     if script_flags is not None:
         flags = script_flags

@@ -59,7 +59,9 @@ class ScriptMemoryError(Exception):
 
 
 class Interpreter:
-    """One state of Lua. `sha1hex` and `knows_flags` are pure functions that scripts need."""
+    """One state of Lua. `sha1hex` and `knows_flags` are pure functions that scripts need; `debugger` is what
+    lua/debugger.lua asks.
+    """
 
     __slots__ = (
         "_collected_bytes",
@@ -78,6 +80,7 @@ class Interpreter:
         commands: Commands,
         sha1hex: Callable[[bytes], bytes],
         knows_flags: Callable[[bytes], bool],
+        debugger: Callable[[bytes, bytes], bytes | bool] | None = None,
     ) -> None:
         """Raises CommandError with a lupa that hides Lua's functions."""
         if lacking := api.find(lua51.__file__.encode()):
@@ -104,8 +107,11 @@ class Interpreter:
         }
         load = runtime.execute(b"local load = loadstring; return function(code) return load(code) end")
         parts = _compiled_parts()
+        compiled = runtime.execute(b"return open()")
+        if debugger is not None:
+            load(parts["debugger"])(self._safe(debugger))
         self._compile, self._forget, self._load_library, self._drop_library = load(parts["sandbox"])(
-            runtime.execute(b"return open()"),
+            compiled,
             runtime.table_from({name: self._safe(work) for name, work in services.items()}),
             load(parts["named_arguments"])(),
             REDIS_VERSION.encode(),

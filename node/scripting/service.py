@@ -11,6 +11,7 @@ from functools import lru_cache
 
 from node.base.errors import CommandError
 from node.base.guards import Guards
+from node.compiled.lua.bridge import Commands
 from node.config.config import Config
 from node.observe.info import Fields, Of, Sources
 from node.observe.log import Log
@@ -25,16 +26,17 @@ from node.registry.args import NOT_INTEGER, integer
 from node.registry.registry import Command
 from node.registry.spec import Flag
 from node.resp.encode import RESP3, error
+from node.scripting.debugger import Debugger
 from node.scripting.interpreter import Interpreter, Reply, ScriptMemoryError
 from node.scripting.libraries import Function, FunctionLibraries, Library
 from node.scripting.runs import Run, Runs, ScriptDeps
 from node.scripting.script_flags import ScriptFlag, library_header, parse_flags, shebang
 from node.scripting.scripts import Script, Scripts, sha1hex
+from node.scripting.stepping import Stepping
 from node.session.session import Session
 
 _ERROR = ord("-")
 NO_MEMORY = b"ERR Lua has not enough memory for this script"
-_NO_DEBUGGER = b"ERR This server has no debugger for scripts"
 _FEW_KEYS = {b"%d" % count: count for count in range(10)}
 COLLECT_BYTES = 32 * 1024 * 1024
 """An interpreter that holds more than this after a script is asked to collect what is garbage."""
@@ -53,18 +55,16 @@ class Scripting:
         self._for_scripts: Interpreter | None = None
         self._for_functions: Interpreter | None = None
         self.loaded: FunctionLibraries | None = None
-        self._refused: set[int] = set()  # sessions that asked for a debugger
+        self.debugger = Debugger(self.runs, log, _debugged_interpreter)
         self._seen: dict[tuple[Command, ScriptFlag | None], Command] = {}
 
     def connect(self, deps: ScriptDeps) -> None:
         self.runs.connect(deps)
-        deps.calls.connect(self.runs, self, self._refused, COLLECT_BYTES, Script, Interpreter)
+        deps.calls.connect(self.runs, self, self.debugger.wanted, COLLECT_BYTES, Script, Interpreter)
 
     def _new_interpreter(self) -> Interpreter:
         """Raises CommandError."""
-        return Interpreter(
-            self.runs, self.runs.deps.calls, sha1hex, lambda flags: parse_flags(flags) is not None
-        )
+        return Interpreter(self.runs, self.runs.deps.calls, sha1hex, _knows_flags)
 
     @property
     def _interpreter(self) -> Interpreter:
@@ -89,29 +89,13 @@ class Scripting:
 
     # Scripts
 
-    def want_debugger(self, session: Session, wanted: bool) -> None:
-        """SCRIPT DEBUG. There is no debugger: who asks for one is told so, and told again at the next script.
-        redis-cli --ldb does not heed the first answer, and its script would write for real.
-
-        Raises CommandError.
-        """
-        if not wanted:
-            self._refused.discard(session.id)
-            return
-        self._refused.add(session.id)
-        raise CommandError(_NO_DEBUGGER)
-
-    def _refuse_debugging(self, session: Session) -> None:
-        """Raises CommandError, once."""
-        if session.id in self._refused:
-            self._refused.discard(session.id)
-            raise CommandError(_NO_DEBUGGER)
-
     def eval(self, session: Session, argv: list[bytes], read_only: bool) -> bytes:
         """EVAL: the reply. Raises CommandError."""
         key_count = _FEW_KEYS.get(argv[2])
         if key_count is None or key_count > len(argv) - 3:
             key_count = _key_count(argv)
+        if session.id in self.debugger.wanted:
+            return self.debugger.begin(session, argv, key_count, read_only)
         try:
             script = self.scripts.of_text(argv[1], self._interpreter)
         except ScriptMemoryError:
@@ -123,6 +107,8 @@ class Scripting:
         key_count = _FEW_KEYS.get(argv[2])
         if key_count is None or key_count > len(argv) - 3:
             key_count = _key_count(argv)
+        if session.id in self.debugger.wanted:
+            raise CommandError(b"ERR Please use EVAL instead of EVALSHA for debugging")
         try:
             script = self.scripts.of_name(argv[1], self._interpreter)
         except ScriptMemoryError:
@@ -132,8 +118,6 @@ class Scripting:
     def _run_script(
         self, session: Session, argv: list[bytes], script: Script, key_count: int, read_only: bool
     ) -> bytes:
-        if self._refused:
-            self._refuse_debugging(session)
         interpreter = script.interpreter
         assert interpreter is not None, "it is compiled"
         runs = self.runs
@@ -413,6 +397,14 @@ def _texts_of(payload: bytes) -> list[bytes]:
         except RdbError:
             raise CommandError(b"ERR failed loading the given functions payload") from None
     return texts
+
+
+def _debugged_interpreter(stepping: Stepping) -> Interpreter:
+    return Interpreter(stepping, Commands(stepping.call), sha1hex, _knows_flags, stepping.hear)
+
+
+def _knows_flags(flags: bytes) -> bool:
+    return parse_flags(flags) is not None
 
 
 def _text(name: bytes) -> str:

@@ -23,6 +23,9 @@ cdef struct Job:  # a script or function to run, and its keys and arguments
 
 
 cdef class Commands:
+    cdef object call
+    cdef bytes reply  # of the last call
+
     cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1
 
 

@@ -43,11 +43,26 @@ cdef char HOST  # its address is a name in Lua's registry
 
 
 cdef class Commands:
-    """What scripts call."""
+    """What scripts call: a function of Python that takes the words of a request, and returns the reply."""
+
+    def __init__(self, call):
+        self.call = call
 
     cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1:
         """Runs the request that is on Lua's stack; False when that is none. The reply stays until the next call."""
-        raise NotImplementedError
+        cdef char[DOUBLE_BYTES_MAX] digits
+        cdef const char* text
+        cdef size_t size
+        cdef list words = []
+        cdef int place
+        for place in range(1, lua.gettop(state) + 1):
+            text = argument_at(state, place, digits, &size)
+            if text == NULL:
+                return False
+            words.append(PyBytes_FromStringAndSize(text, size))
+        self.reply = self.call(words)
+        reply[0], reply_bytes[0] = PyBytes_AS_STRING(self.reply), PyBytes_GET_SIZE(self.reply)
+        return True
 
 
 cdef class Bridge:

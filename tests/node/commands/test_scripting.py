@@ -182,16 +182,18 @@ def test_bad_key_counts(client: Any) -> None:
 
 
 def test_who_asks_for_the_debugger_gets_no_real_run(client: Any, new_client: Callable[[], Any]) -> None:
-    """redis-cli --ldb --eval does not heed the answer to SCRIPT DEBUG, and writes would be real."""
+    """Where it cannot be had; tests/integration/test_debugger.py has the rest."""
     write = ("EVAL", "return redis.call('SET', KEYS[1], 1)", 1, "k")
-    told = "ERR This server has no debugger for scripts"
-    assert client.error("SCRIPT", "DEBUG", "YES") == told
-    assert client.error(*write) == told
+    name = client.call("SCRIPT", "LOAD", write[1])
+    assert client.call("SCRIPT", "DEBUG", "YES") == b"OK"
+    assert client.error("EVALSHA", name, 1, "k") == "ERR Please use EVAL instead of EVALSHA for debugging"
+    client.call("MULTI")
+    client.call(*write)
+    assert "cannot be debugged" in str(client.call("EXEC"))
     assert client.call("GET", "k") is None
-    client.error("SCRIPT", "DEBUG", "SYNC")
+    assert new_client().call(*write) == b"OK"
     assert client.call("SCRIPT", "DEBUG", "NO") == b"OK"
     assert client.call(*write) == b"OK"
-    assert new_client().call(*write) == b"OK"
 
 
 def test_kill_without_a_script(client: Any) -> None:

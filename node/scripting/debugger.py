@@ -1,0 +1,240 @@
+"""SCRIPT DEBUG: the client's next EVAL runs in a forked child, which the client steers (`stepping.py`).
+
+The node goes on serving meanwhile, and passes requests and replies between the two. The connection ends with
+the script, and the child with the connection.
+
+With YES, what the script changes ends with the child. With SYNC, other clients' writes wait from the fork on,
+and at the end the node runs as one unit what the child would have told its replicas. Redis stops altogether
+for SYNC, and a primary of a cluster loses its slots by that.
+
+The child sends arrays of strings: `stop` and a reply; `change`, a database and a command; `end`, the last
+lines and the script's reply.
+
+Source: https://redis.io/docs/latest/develop/programmability/lua-debugging/
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple, NoReturn
+
+import hiredis
+import trio
+
+from node.base.errors import CommandError
+from node.observe.log import Log
+from node.persistence.child import run_child
+from node.resp.encode import RESP3, command, error
+from node.scripting.interpreter import Interpreter, ScriptMemoryError
+from node.scripting.runs import Run, Runs
+from node.scripting.script_flags import shebang
+from node.scripting.scripts import sha1hex
+from node.scripting.stepping import Stepping
+from node.session.session import Session
+
+CHILDREN_MAX = 8
+_WAITING_MAX = 64  # requests that a client has sent ahead
+_READ_BYTES = 64 * 1024
+_ENDED = b"*1\r\n+<endsession>\r\n"
+_NOT_KEPT = b"ERR The script's changes were not kept, since this node takes no writes now"
+
+Change = tuple[int, list[bytes]]
+NewInterpreter = Callable[[Stepping], Interpreter]
+
+
+class DebuggerDeps(NamedTuple):
+    """What it needs of the rest of the node: see node.app.wire_scripting."""
+
+    fork: Callable[[], int]
+    tell_only: Callable[[Callable[[int, list[bytes]], None]], None]  # in the child: who hears of changes
+    hold_writes: Callable[[bool], None]  # of other clients
+    may_write: Callable[[], bool]  # whether nothing else holds writes back
+    now_ms: Callable[[], int]
+    settle: Callable[[], None]
+
+
+class _Debugged:
+    """A script on its way. `keeps`: its changes are to stay."""
+
+    def __init__(self, run: Run, key_count: int, keeps: bool) -> None:
+        self.run = run
+        self.key_count = key_count
+        self.keeps = keeps
+        self.scope = trio.CancelScope()
+        self._put, self.requests = trio.open_memory_channel[list[bytes]](_WAITING_MAX)
+
+    def take(self, argv: list[bytes]) -> bool:
+        """A request of its client."""
+        try:
+            self._put.send_nowait(argv)
+        except trio.WouldBlock:
+            self.scope.cancel()
+        return True
+
+
+class Debugger:
+    """One per node. `wanted` are the sessions whose next script is debugged."""
+
+    deps: DebuggerDeps
+
+    def __init__(self, runs: Runs, log: Log, new_interpreter: NewInterpreter) -> None:
+        self._runs = runs
+        self._log = log
+        self._new_interpreter = new_interpreter
+        self._keeping: set[int] = set()
+        self._debugged: dict[int, _Debugged] = {}
+        self._nursery: trio.Nursery | None = None
+        self.wanted: set[int] = set()
+
+    async def run(self) -> None:
+        """The task; runs until cancelled."""
+        async with trio.open_nursery() as self._nursery:
+            await trio.sleep_forever()
+
+    def want(self, session: Session, keeps: bool) -> None:
+        self.forget(session)
+        self.wanted.add(session.id)
+        if keeps:
+            self._keeping.add(session.id)
+
+    def forget(self, session: Session) -> None:
+        """It wants no debugger, or has gone."""
+        self.wanted.discard(session.id)
+        self._keeping.discard(session.id)
+        if debugged := self._debugged.get(session.id):
+            debugged.scope.cancel()
+
+    def begin(self, session: Session, argv: list[bytes], key_count: int, read_only: bool) -> bytes:
+        """EVAL of a session that is `wanted`; the reply comes later. Raises CommandError."""
+        if session.deny_blocking or self._nursery is None:
+            raise CommandError(
+                b"ERR A script cannot be debugged here: not in a transaction, nor while loading"
+            )
+        if len(self._debugged) >= CHILDREN_MAX:
+            raise CommandError(b"ERR Too many scripts are being debugged")
+        run = Run(session, argv, sha1hex(argv[1]), shebang(argv[1])[0], is_function=False)
+        self._runs.check(run, read_only)
+        debugged = _Debugged(run, key_count, keeps=session.id in self._keeping and not run.read_only)
+        ours, theirs = socket.socketpair()
+        with theirs:
+            try:
+                pid = self.deps.fork()
+            except OSError as failed:
+                ours.close()
+                raise CommandError(b"ERR Fork() failed: can't run EVAL in debugging mode") from failed
+            if not pid:
+                run_child(theirs.fileno(), partial(self._work, debugged, theirs), self._log)
+        self.forget(session)
+        self._debugged[session.id] = debugged
+        session.taken = debugged.take
+        session.update_guard()
+        if debugged.keeps:
+            self.deps.hold_writes(True)
+        self._nursery.start_soon(self._attend, debugged, pid, ours)
+        return b""
+
+    # In the node
+
+    async def _attend(self, debugged: _Debugged, pid: int, link: socket.socket) -> None:
+        session = debugged.run.session
+        try:
+            with debugged.scope:
+                async with trio.SocketStream(trio.socket.from_stdlib_socket(link)) as stream:
+                    session.transport.send(await self._relay(debugged, stream))
+        finally:
+            os.kill(pid, signal.SIGKILL)
+            del self._debugged[session.id]
+            if debugged.keeps:
+                self.deps.hold_writes(False)
+            session.transport.close(after_output=True)
+            self.deps.settle()
+            with trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(os.waitpid, pid, 0)
+
+    async def _relay(self, debugged: _Debugged, stream: trio.SocketStream) -> bytes:
+        """Until the script has ended; returns what its client is told last."""
+        reader = hiredis.Reader()
+        changes: list[Change] = []
+        with suppress(trio.BrokenResourceError):
+            async for data in stream:
+                reader.feed(data)
+                while told := reader.gets():
+                    if told[0] == b"change":
+                        changes.append((int(told[1]), told[2:]))
+                    elif told[0] == b"stop":
+                        debugged.run.session.transport.send(told[1])
+                        self.deps.settle()
+                        await stream.send_all(command(await debugged.requests.receive()))
+                    else:
+                        return b"".join([told[1], self._keep(debugged, changes) or told[2]])
+        return _ENDED + error(b"ERR The process that ran the script has ended")
+
+    def _keep(self, debugged: _Debugged, changes: list[Change]) -> bytes | None:
+        """Makes the child's changes here; the error, if one is refused."""
+        if not changes:
+            return None
+        if not self.deps.may_write():
+            return error(_NOT_KEPT)
+        runs, debugged_run = self._runs, debugged.run
+        session = debugged_run.session
+        session.call.now_ms = self.deps.now_ms()
+        run = Run(session, debugged_run.argv, debugged_run.name, None, is_function=False)
+        try:
+            runs.check(run, read_only=False)
+        except CommandError as refused:
+            return refused.reply
+        put = runs.begin(run, 0)
+        try:
+            for db_index, words in changes:
+                session.call.db = session.call.databases[db_index]
+                if (reply := runs.call(words)).startswith(b"-"):
+                    return reply
+        finally:
+            runs.end(run, put)
+        return None
+
+    # In the child
+
+    def _work(self, debugged: _Debugged, link: socket.socket) -> None:
+        reader = hiredis.Reader()
+
+        def converse(reply: bytes) -> list[bytes]:
+            link.sendall(command([b"stop", reply]))
+            while not (request := reader.gets()):
+                reader.feed(link.recv(_READ_BYTES) or _end())
+            return list(request)
+
+        def tell(db_index: int, words: list[bytes]) -> None:
+            if debugged.keeps and words[0] not in (b"MULTI", b"EXEC"):
+                link.sendall(command([b"change", b"%d" % db_index, *words]))
+
+        self.deps.tell_only(tell)
+        stepping = Stepping(debugged.run.argv[1], self._runs, converse)
+        try:
+            reply = self._run(debugged, self._new_interpreter(stepping))
+        except ScriptMemoryError:
+            reply = error(b"ERR Lua has not enough memory for this script")
+        link.sendall(command([b"end", stepping.last_lines(), reply]))
+
+    def _run(self, debugged: _Debugged, interpreter: Interpreter) -> bytes:
+        """The script's reply. Raises ScriptMemoryError."""
+        run = debugged.run
+        wrong = interpreter.compile(run.name, shebang(run.argv[1])[1])
+        if wrong is not None:
+            return error(b"ERR Error compiling script (new function): " + wrong)
+        for_resp3 = run.session.call.reply is RESP3
+        put = self._runs.begin(run, debugged.key_count)
+        try:
+            return interpreter.run_script(run.name, for_resp3, debugged.key_count, run.argv[3:])[0]
+        finally:
+            self._runs.end(run, put)
+
+
+def _end() -> NoReturn:
+    """The node has closed the link."""
+    os._exit(0)
