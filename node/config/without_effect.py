@@ -23,6 +23,8 @@ _CRASHES = "a failing node logs a Python traceback"
 _ALWAYS_LATER = "what a replica gives up is always freed little by little"
 _NO_MPTCP = "connections are plain TCP"
 _NO_RDMA = "there is no RDMA"
+_ONE_SANDBOX = "scripts always have getfenv and setfenv, within their sandbox, and never newproxy"
+_COPIED = "a reply is a copy"
 _SERVICE_MANAGER = "left to the service manager (systemd, container)"
 _TESTING = "a testing aid of redis-server"
 
@@ -195,6 +197,35 @@ CLUSTER_SLOT_MIGRATION_WRITE_PAUSE_TIMEOUT = integer(
     high=LONG_MAX,
     ignored="slot-migration-max-pause says it",
 )
+CLUSTER_SLOT_MIGRATION_MAX_ARCHIVED_TASKS = integer(
+    "cluster-slot-migration-max-archived-tasks",
+    32,
+    "Migrations that are over and still told of.",
+    low=1,
+    hidden=True,
+    ignored="cluster-slot-migration-log-max-len says it",
+)
+LAZYEXPIRE_NESTED_ARBITRARY_KEYS = yes_no(
+    "lazyexpire-nested-arbitrary-keys",
+    True,
+    "SCAN and RANDOMKEY remove expired keys in a transaction.",
+    hidden=True,
+    ignored="expired keys are removed wherever they are found",
+)
+LUA_ENABLE_DEPRECATED_API = yes_no(
+    "lua-enable-deprecated-api",
+    False,
+    "Scripts have getfenv, setfenv and newproxy.",
+    hidden=True,
+    ignored=_ONE_SANDBOX,
+)
+REPL_RDB_CHANNEL = yes_no(
+    "repl-rdb-channel",
+    True,
+    "Copy the data over a second connection.",
+    hidden=True,
+    ignored="a replica has one connection",
+)
 KEY_MEMORY_HISTOGRAMS = yes_no(
     "key-memory-histograms", False, "Count keys by size.", ignored="INFO keysizes counts them by length"
 )
@@ -219,6 +250,48 @@ CLUSTER_CONFIG_SAVE_BEHAVIOR = choice(
     "sync",
     "Whether the file of the cluster is on disk before what it says holds.",
     ignored="votes and epochs always are, and a node that cannot write them ends",
+)
+CLUSTER_MESSAGE_GOSSIP_PERC = integer(
+    "cluster-message-gossip-perc",
+    10,
+    "Nodes that a heartbeat tells of, per cent.",
+    low=1,
+    high=100,
+    hidden=True,
+    ignored="it is a tenth",
+)
+DEBUG_CONTEXT = optional("debug-context", "Text for a crash report.", hidden=True, ignored=_CRASHES)
+ENABLE_DEBUG_ASSERT = yes_no("enable-debug-assert", False, "Check more.", hidden=True, ignored=_TESTING)
+IO_THREADS_ALWAYS_ACTIVE = yes_no(
+    "io-threads-always-active", False, "Use them without load.", hidden=True, ignored=_TESTING
+)
+LUA_ENABLE_INSECURE_API = yes_no(
+    "lua-enable-insecure-api",
+    False,
+    "Scripts have getfenv, setfenv and newproxy.",
+    hidden=True,
+    ignored=_ONE_SANDBOX,
+)
+MIN_IO_THREADS_AVOID_COPY_REPLY = integer(
+    "min-io-threads-avoid-copy-reply",
+    7,
+    "Threads from which replies are not copied.",
+    hidden=True,
+    ignored=_COPIED,
+)
+MIN_STRING_SIZE_AVOID_COPY_REPLY = integer(
+    "min-string-size-avoid-copy-reply",
+    16384,
+    "Bytes from which a string is not copied.",
+    hidden=True,
+    ignored=_COPIED,
+)
+MIN_STRING_SIZE_AVOID_COPY_REPLY_THREADED = integer(
+    "min-string-size-avoid-copy-reply-threaded",
+    65536,
+    "The same with I/O threads.",
+    hidden=True,
+    ignored=_COPIED,
 )
 MPTCP = yes_no("mptcp", False, "Clients may use MPTCP.", mutable=False, ignored=_NO_MPTCP)
 REPL_MPTCP = yes_no("repl-mptcp", False, "Replicate by MPTCP.", mutable=False, ignored=_NO_MPTCP)
