@@ -734,7 +734,7 @@ OF_HYPERLOGLOGS = {"group": "hyperloglog", "categories": ["hyperloglog"], "since
 
 compiled(
     whole(pfadd), b"PFADD", "Adds elements to a HyperLogLog and returns whether its estimate may be another one now.",
-    arity=-2, flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)], complexity="O(1) to add every element.",
+    arity=-2, flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)], complexity="O(N), N: elements",
     **OF_HYPERLOGLOGS,
 )
 compiled(
@@ -742,14 +742,13 @@ compiled(
     "Returns how many different elements were added to a HyperLogLog, or to several together, about.",
     arity=-2, flags=READONLY | MAY_REPLICATE,
     keys=[keys(1, RW | ACCESS, notes="RW because it may change the internal representation of the key, and propagate to replicas")],
-    complexity="O(1) with a very small average constant time when called with a single key. O(N) with N being the number of keys, and "
-    "much bigger constant times, when called with multiple keys.",
+    complexity="O(N), N: keys",
     **OF_HYPERLOGLOGS,
 )
 compiled(
     whole(pfmerge), b"PFMERGE", "Adds what was added to several HyperLogLogs to one, which is created when there is none.",
     arity=-2, flags=WRITE | DENYOOM, keys=[key_at(1, RW | ACCESS | INSERT), keys(2, RO | ACCESS)],
-    complexity="O(N) to merge N HyperLogLogs, but with high constant times.", **OF_HYPERLOGLOGS,
+    complexity="O(N), N: keys", **OF_HYPERLOGLOGS,
 )
 compiled(
     whole(pfdebug), b"PFDEBUG", "Returns the registers or the encoding of a HyperLogLog, or makes it dense.",
