@@ -24,7 +24,7 @@ from node.session.client_line import client_line
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
-_OVER_USERS = "O(N). Where N is the number of configured users."
+_OVER_USERS = "O(N), N: users"
 _ENTRIES = 10
 _PASSWORD_BITS = 256
 _PASSWORD_BITS_MAX = 4096
@@ -45,7 +45,7 @@ def _check_at_most(argv: list[bytes], words: int) -> None:
 
 @command(
     b"ACL|SETUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
-    complexity="O(N). Where N is the number of rules provided.",
+    complexity="O(N), N: rules given",
 )  # fmt: skip
 def setuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     """Makes a user, or changes one: by all of the rules, or by none."""
@@ -55,7 +55,7 @@ def setuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|DELUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
-    complexity="O(1) amortized time considering the typical user.",
+    complexity="O(N), N: clients",
 )  # fmt: skip
 def deluser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     """Removes users, and disconnects their clients."""
@@ -64,7 +64,7 @@ def deluser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|GETUSER", arity=3, group="server", since="6.0.0", flags=_ADMIN, needs=Acl,
-    complexity="O(N). Where N is the number of password, command and pattern rules that the user has.",
+    complexity="O(N), N: rules of the user",
 )  # fmt: skip
 def getuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     """Describes a user, and who has logged in with which of its passwords."""
@@ -165,7 +165,7 @@ def save(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|CAT", arity=-2, group="server", since="6.0.0", flags=_FLAGS, needs=Acl,
-    complexity="O(1) since the categories and commands are a fixed set.",
+    complexity="O(N), N: commands",
 )  # fmt: skip
 def cat(acl: Acl, _call: Call, argv: list[bytes]) -> bytes:
     """Names the categories, or the commands of one."""
@@ -205,7 +205,7 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
 
 @command(
     b"ACL|LOG", arity=-2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl,
-    complexity="O(N) with N being the number of entries shown.",
+    complexity="O(N), N: entries returned",
 )  # fmt: skip
 def log(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     """Tells what was denied lately, or forgets it."""

@@ -26,7 +26,7 @@ _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS
 _CONNECTION = ("connection",)
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
-_OVER_CLIENTS = "O(N) where N is the number of client connections"
+_OVER_CLIENTS = "O(N), N: clients"
 UNBLOCKED = b"UNBLOCKED client unblocked via CLIENT UNBLOCK"
 PAUSED_BY_CLIENT = "client"
 
@@ -88,7 +88,7 @@ def list_(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)",
 )  # fmt: skip
 def getname(call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the name of the connection."""
+    """Returns what this client has called itself, or null."""
     return call.reply.optional(call.session.name or None)
 
 
@@ -239,7 +239,7 @@ def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|UNPAUSE", arity=2, group="connection", since="6.2.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(N) Where N is the number of paused clients", needs=Clients,
+    complexity="O(N), N: clients that wait", needs=Clients,
 )  # fmt: skip
 def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
     """Lets the commands go on that CLIENT PAUSE holds back."""
@@ -249,7 +249,7 @@ def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|UNBLOCK", arity=-3, group="connection", since="5.0.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(log N) where N is the number of client connections", needs=Clients,
+    complexity="O(1)", needs=Clients,
 )  # fmt: skip
 def unblock(clients: Clients, _call: Call, argv: list[bytes]) -> bytes:
     """Ends the wait of a client in a blocking command, as its time-out or an error would."""

@@ -23,7 +23,9 @@ from node.session.call import Call
 
 ANY_TIME = LOADING | STALE
 
-container(b"CLUSTER", group="cluster", since="3.0.0", summary="A container for Redis Cluster commands.")
+container(
+    b"CLUSTER", group="cluster", since="3.0.0", summary="Commands on the cluster that this node belongs to."
+)
 
 _HELP = (
     "ADDSLOTS <slot> [<slot> ...]", "    Assign slots to this node.",
@@ -68,7 +70,7 @@ _HELP = (
     b"CLUSTER|HELP", arity=2, group="cluster", since="5.0.0", flags=ANY_TIME, complexity="O(1)",
 )  # fmt: skip
 def help_(_call: Call, _argv: list[bytes]) -> bytes:
-    """Returns helpful text about the different subcommands."""
+    """Lists the subcommands."""
     return help_reply("CLUSTER", _HELP)
 
 
@@ -77,7 +79,7 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def info(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns information about the state of a node."""
+    """Returns the state of the cluster and its counters, as this node sees them."""
     return call.reply.verbatim(_lines(views.info_lines(access.cluster)))
 
 
@@ -87,11 +89,11 @@ def _lines(lines: list[str]) -> bytes:
 
 @command(
     b"CLUSTER|NODES", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME,
-    complexity="O(N) where N is the total number of Cluster nodes",
+    complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def nodes(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the cluster configuration for a node."""
+    """Returns a line for each known node: address, role, epoch and slots."""
     cluster = access.cluster
     cluster.tell_slots()
     lines = views.node_lines(cluster, cluster.core.state.members.values(), _audience(access, call))
@@ -108,7 +110,7 @@ def _audience(access: ClusterAccess, call: Call) -> Audience:
     needs=ClusterAccess,
 )  # fmt: skip
 def myid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the ID of a node."""
+    """Returns this node's ID."""
     return bulk(access.cluster.core.state.me.node_id.encode())
 
 
@@ -117,17 +119,17 @@ def myid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def myshardid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the shard ID of a node."""
+    """Returns the ID that this node shares with its primary or its replicas."""
     return bulk(access.cluster.core.state.me.shard_id.encode())
 
 
 @command(
     b"CLUSTER|SLOTS", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME,
-    complexity="O(N) where N is the total number of Cluster nodes",
+    complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def slots(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the mapping of cluster slots to nodes."""
+    """Returns each range of slots with the nodes that serve it."""
     cluster = access.cluster
     _refuse_for_copy(cluster)
     told = _audience(access, call)
@@ -155,11 +157,11 @@ def _endpoint(call: Call, endpoint: views.Endpoint) -> bytes:
 
 @command(
     b"CLUSTER|SHARDS", arity=2, group="cluster", since="7.0.0", flags=ANY_TIME,
-    complexity="O(N) where N is the total number of cluster nodes",
+    complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def shards(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the mapping of cluster slots to shards."""
+    """Returns each shard with its slots and its nodes."""
     _refuse_for_copy(access.cluster)
     entries = []
     for members in views.shards(access.cluster):
@@ -202,11 +204,11 @@ def _shard_node(access: ClusterAccess, call: Call, member: Member) -> bytes:
 
 @command(
     b"CLUSTER|LINKS", arity=2, group="cluster", since="7.0.0", flags=LOADING | STALE,
-    complexity="O(N) where N is the total number of Cluster nodes",
+    complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def links(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns a list of all TCP links to and from peer nodes."""
+    """Returns this node's connections on the bus, with their buffers."""
     entries = []
     for link in views.links(access.cluster):
         facts = [
@@ -223,10 +225,10 @@ def links(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|KEYSLOT", arity=3, group="cluster", since="3.0.0", flags=LOADING | STALE,
-    complexity="O(N) where N is the number of bytes in the key", needs=ClusterAccess,
+    complexity="O(N), N: bytes of the key", needs=ClusterAccess,
 )  # fmt: skip
 def keyslot(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Returns the hash slot for a key."""
+    """Returns the slot that a key belongs to."""
     access.require()
     return number(key_slot(argv[2]))
 
@@ -246,7 +248,7 @@ def countkeysinslot(access: ClusterAccess, call: Call, argv: list[bytes]) -> byt
 
 @command(
     b"CLUSTER|GETKEYSINSLOT", arity=4, group="cluster", since="3.0.0", flags=STALE,
-    complexity="O(N) where N is the number of requested keys",
+    complexity="O(N), N: keys returned",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def getkeysinslot(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
@@ -269,32 +271,32 @@ def _replicas(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|REPLICAS", arity=3, group="cluster", since="5.0.0", flags=ADMIN | LOADING | STALE,
-    complexity="O(N) where N is the number of replicas.",
+    complexity="O(N), N: replicas",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def replicas(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
-    """Lists the replica nodes of a master node."""
+    """Returns the lines of CLUSTER NODES for the replicas of a primary."""
     return _replicas(access, call, argv)
 
 
 @command(
     b"CLUSTER|SLAVES", arity=3, group="cluster", since="3.0.0", flags=ADMIN | LOADING | STALE,
-    complexity="O(N) where N is the number of replicas.",
+    complexity="O(N), N: replicas",
     tips=["nondeterministic_output"], needs=ClusterAccess,
     deprecated_since="5.0.0", replaced_by="`CLUSTER REPLICAS`",
 )  # fmt: skip
 def slaves(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
-    """Lists the replica nodes of a master node."""
+    """Returns the lines of CLUSTER NODES for the replicas of a primary."""
     return _replicas(access, call, argv)
 
 
 @command(
     b"CLUSTER|COUNT-FAILURE-REPORTS", arity=3, group="cluster", since="3.0.0", flags=ADMIN | LOADING | STALE,
-    complexity="O(N) where N is the number of failure reports",
+    complexity="O(N), N: reports",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def count_failure_reports(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Returns the number of active failure reports active for a node."""
+    """Returns how many primaries have lately reported a node as failing."""
     node_id = argv[2].decode("latin-1")
     return number(access.cluster.order(lambda core, now_ms: core.count_failure_reports(node_id, now_ms)))
 
@@ -304,7 +306,7 @@ def count_failure_reports(access: ClusterAccess, _call: Call, argv: list[bytes])
     categories=["connection"], needs=ClusterAccess,
 )  # fmt: skip
 def readonly(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Enables read-only queries for a connection to a Redis Cluster replica node."""
+    """Lets this client read from a replica instead of being redirected."""
     if not _stands_alone(access, call):
         call.served = access.cluster.router.served_readonly
     call.session.readonly = True
@@ -333,7 +335,7 @@ def _stands_alone(access: ClusterAccess, call: Call) -> bool:
     categories=["connection"], needs=ClusterAccess,
 )  # fmt: skip
 def asking(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Signals that a cluster client is following an -ASK redirect."""
+    """Lets the next request use a slot that is still on its way to this node."""
     access.require()
     call.session.asking = True
     call.session.update_guard()

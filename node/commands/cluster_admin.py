@@ -20,7 +20,7 @@ from node.session.call import Call
 
 ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 BUS_PORT_OFFSET = 10_000
-_BY_RANGE = "O(N) where N is the total number of the slots between the start slot and end slot arguments."
+_BY_RANGE = "O(N), N: slots"
 
 
 def slot_argument(text: bytes) -> int:
@@ -60,7 +60,7 @@ def read_ranges(argv: list[bytes], start: int) -> list[int]:
     needs=ClusterAccess,
 )  # fmt: skip
 def meet(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Forces a node to handshake with another node."""
+    """Introduces this node to the one at an address."""
     cluster = access.cluster
     if len(argv) > 5:
         raise CommandError(b"ERR wrong number of arguments for 'cluster|meet' command")
@@ -82,7 +82,7 @@ def meet(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     needs=ClusterAccess,
 )  # fmt: skip
 def forget(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Removes a node from the nodes table."""
+    """Makes this node forget another, and not meet it again for a while."""
     access.cluster.order(lambda core, now_ms: core.forget(node_argument(argv[2]), now_ms))
     return OK
 
@@ -110,7 +110,7 @@ def replicate(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     needs=(ClusterAccess, Log),
 )  # fmt: skip
 def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> bytes:
-    """Forces a replica to perform a manual failover of its master."""
+    """Lets this replica take the place of its primary."""
     cluster = access.cluster
     mode = FailoverMode.NORMAL
     words = argv[2:]
@@ -136,12 +136,11 @@ def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> 
 
 @command(
     b"CLUSTER|RESET", arity=-2, group="cluster", since="3.0.0", flags=ADMIN | STALE | NOSCRIPT,
-    complexity="O(N) where N is the number of known nodes. "
-    "The command may execute a FLUSHALL as a side effect.",
+    complexity="O(N), N: nodes",
     needs=ClusterAccess,
 )  # fmt: skip
 def reset(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Resets a node."""
+    """Makes this node forget its cluster, and with HARD its ID and epochs."""
     cluster = access.cluster
     wanted = argv[2].upper() if len(argv) > 2 else b"SOFT"
     if len(argv) > 3 or wanted not in (b"HARD", b"SOFT"):
@@ -153,10 +152,10 @@ def reset(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|ADDSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
-    complexity="O(N) where N is the total number of hash slot arguments", needs=ClusterAccess,
+    complexity="O(N), N: slots", needs=ClusterAccess,
 )  # fmt: skip
 def addslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Assigns new hash slots to a node."""
+    """Makes this node the owner of slots that have none."""
     access.require()
     slots = [slot_argument(text) for text in argv[2:]]
     access.cluster.order(lambda core, now_ms: core.add_slots(slots, now_ms))
@@ -168,7 +167,7 @@ def addslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     complexity=_BY_RANGE, needs=ClusterAccess,
 )  # fmt: skip
 def addslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Assigns new hash slot ranges to a node."""
+    """Makes this node the owner of ranges of slots that have none."""
     access.require()
     slots = _ranges(argv)
     access.cluster.order(lambda core, now_ms: core.add_slots(slots, now_ms))
@@ -177,10 +176,10 @@ def addslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> byte
 
 @command(
     b"CLUSTER|DELSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
-    complexity="O(N) where N is the total number of hash slot arguments", needs=ClusterAccess,
+    complexity="O(N), N: slots", needs=ClusterAccess,
 )  # fmt: skip
 def delslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Sets hash slots as unbound for a node."""
+    """Makes this node forget who owns some slots."""
     access.require()
     slots = [slot_argument(text) for text in argv[2:]]
     access.cluster.order(lambda core, now_ms: core.del_slots(slots, now_ms))
@@ -192,7 +191,7 @@ def delslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     complexity=_BY_RANGE, needs=ClusterAccess,
 )  # fmt: skip
 def delslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Sets hash slot ranges as unbound for a node."""
+    """Makes this node forget who owns ranges of slots."""
     access.require()
     slots = _ranges(argv)
     access.cluster.order(lambda core, now_ms: core.del_slots(slots, now_ms))
@@ -204,7 +203,7 @@ def delslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> byte
     needs=ClusterAccess,
 )  # fmt: skip
 def flushslots(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
-    """Deletes all slots information from a node."""
+    """Gives up all slots of this node, which must have no keys."""
     access.cluster.order(lambda core, now_ms: core.flush_slots(now_ms))
     return OK
 
@@ -214,7 +213,7 @@ def flushslots(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def bumpepoch(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
-    """Advances the cluster config epoch."""
+    """Gives this node the greatest config epoch, without asking the others."""
     bumped, epoch = access.cluster.order(lambda core, now_ms: core.bump_epoch(now_ms))
     return simple(b"%b %d" % (b"BUMPED" if bumped else b"STILL", epoch))
 
@@ -224,7 +223,7 @@ def bumpepoch(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=ClusterAccess,
 )  # fmt: skip
 def set_config_epoch(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Sets the configuration epoch for a new node."""
+    """Gives a node that knows no others its first config epoch."""
     cluster = access.cluster
     epoch = integer(argv[2])
     cluster.order(lambda core, now_ms: core.set_config_epoch(epoch, now_ms))
@@ -236,6 +235,6 @@ def set_config_epoch(access: ClusterAccess, _call: Call, argv: list[bytes]) -> b
     needs=ClusterAccess,
 )  # fmt: skip
 def saveconfig(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
-    """Forces a node to save the cluster configuration to disk."""
+    """Writes nodes.conf now."""
     access.cluster.order(lambda core, now_ms: core.save_config(now_ms))
     return OK

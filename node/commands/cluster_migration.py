@@ -24,7 +24,7 @@ _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 
 @command(
     b"CLUSTER|MIGRATESLOTS", arity=-7, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
-    complexity="O(N) where N is the total number of the slots between all start slot and end slot arguments.",
+    complexity="O(N), N: slots",
     needs=ClusterAccess,
 )  # fmt: skip
 def migrateslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
@@ -75,7 +75,7 @@ def _target(access: ClusterAccess, name: bytes) -> str:
 
 @command(
     b"CLUSTER|GETSLOTMIGRATIONS", arity=2, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
-    complexity="O(N), where N is the number of active slot import and export jobs.", needs=ClusterAccess,
+    complexity="O(N), N: migrations", needs=ClusterAccess,
 )  # fmt: skip
 def getslotmigrations(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
     """Tells of ongoing and recent migrations of slots from and to this node."""
@@ -91,7 +91,7 @@ def getslotmigrations(access: ClusterAccess, call: Call, _argv: list[bytes]) -> 
 
 @command(
     b"CLUSTER|CANCELSLOTMIGRATIONS", arity=-2, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
-    complexity="O(N), where N is the number of slot migration operations being cancelled.",
+    complexity="O(N), N: migrations",
     needs=ClusterAccess,
 )  # fmt: skip
 def cancelslotmigrations(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
@@ -104,7 +104,7 @@ def cancelslotmigrations(access: ClusterAccess, _call: Call, argv: list[bytes]) 
 
 @command(
     b"CLUSTER|SYNCSLOTS", arity=-3, group="cluster", since="8.4.0", flags=_ADMINISTRATION,
-    complexity="Depends on subcommand.", tips=["nondeterministic_output"], needs=ClusterAccess,
+    complexity="That of the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def syncslots(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     """What nodes say to each other while slots move; nothing for clients."""

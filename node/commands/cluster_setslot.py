@@ -54,7 +54,7 @@ def setslot(
     call: Call,
     argv: list[bytes],
 ) -> bytes | Block:
-    """Binds a hash slot to a node."""
+    """Begins, ends or gives up the move of a slot."""
     session, cluster = call.session, access.cluster
     slot = slot_argument(argv[2])
     access.migrations.refuse_if_moving(slot)

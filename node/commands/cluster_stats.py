@@ -29,8 +29,7 @@ SAMPLED_KEYS_ALL = 16384
 
 @command(
     b"CLUSTER|SLOT-STATS", arity=-4, group="cluster", since="8.2.0", flags=LOADING | STALE,
-    complexity="O(N) where N is the total number of slots based on arguments. "
-    "O(N*log(N)) with ORDERBY subcommand.",
+    complexity="O(N), N: slots; O(N log N) with ORDERBY",
     tips=["nondeterministic_output", "request_policy:all_shards"], needs=(ClusterAccess, SlotCounters),
 )  # fmt: skip
 def slot_stats(access: ClusterAccess, counters: SlotCounters, call: Call, argv: list[bytes]) -> bytes:

@@ -19,7 +19,7 @@ _COUNT_RANGE = b"ERR count should be greater than or equal to -1"
 
 _NO_SUCH_LOG = b"ERR type should be one of the following: slow, large-request, large-reply"
 
-container(b"SLOWLOG", group="server", since="2.2.12", summary="A container for slow log commands.")
+container(b"SLOWLOG", group="server", since="2.2.12", summary="Commands on the log of slow requests.")
 container(
     b"COMMANDLOG",
     group="server",
@@ -30,7 +30,7 @@ container(
 
 @command(
     b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
-    complexity="O(N) where N is the number of entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
+    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
 )  # fmt: skip
 def get(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
     """Returns the newest entries of the slow log."""
@@ -65,13 +65,13 @@ def _entries(log: CallLog, count: int) -> bytes:
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
 )  # fmt: skip
 def len_(logs: CommandLog, _call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the number of entries in the slow log."""
+    """Returns how many slow requests the log holds."""
     return number(len(logs.slow))
 
 
 @command(
     b"SLOWLOG|RESET", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
-    complexity="O(N) where N is the number of entries in the slowlog",
+    complexity="O(N), N: entries",
     tips=(_ALL_NODES, "response_policy:all_succeeded"),
 )  # fmt: skip
 def reset(logs: CommandLog, _call: Call, _argv: list[bytes]) -> bytes:
@@ -111,7 +111,7 @@ def _log(logs: CommandLog, name: bytes) -> CallLog:
 
 @command(
     b"COMMANDLOG|GET", arity=4, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
-    complexity="O(N) where N is the number of entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
+    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
 )  # fmt: skip
 def get_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
     """Returns the newest entries of one of the logs."""
@@ -130,7 +130,7 @@ def len_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMANDLOG|RESET", arity=3, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
-    complexity="O(N) where N is the number of entries in the log",
+    complexity="O(N), N: entries",
     tips=(_ALL_NODES, "response_policy:all_succeeded"),
 )  # fmt: skip
 def reset_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:

@@ -23,7 +23,7 @@ _UNORDERED = ("nondeterministic_output_order",)
 
 @command(
     b"COMMAND", arity=-1, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N) where N is the total number of commands", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
 def command_(table: Table, call: Call, _argv: list[bytes]) -> bytes:
     """Describes all commands."""
@@ -47,7 +47,7 @@ def count(table: Table, _call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|INFO", arity=-2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N) where N is the number of commands to look up", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
 def info(table: Table, call: Call, argv: list[bytes]) -> bytes:
     """Describes the named commands, or all."""
@@ -59,7 +59,7 @@ def info(table: Table, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|DOCS", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N) where N is the number of commands to look up", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
 def docs(table: Table, call: Call, argv: list[bytes]) -> bytes:
     """Documents the named commands, or all."""
@@ -74,7 +74,7 @@ def docs(table: Table, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|LIST", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N) where N is the total number of commands", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
 def list_(table: Table, _call: Call, argv: list[bytes]) -> bytes:
     """Names the commands, all or those that a filter lets pass."""
@@ -96,7 +96,7 @@ def list_(table: Table, _call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|GETKEYS", arity=-3, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N) where N is the number of arguments to the command", needs=Table,
+    complexity="O(N), N: arguments", needs=Table,
 )  # fmt: skip
 def getkeys(table: Table, _call: Call, argv: list[bytes]) -> bytes:
     """Finds the keys in a request."""
@@ -106,7 +106,7 @@ def getkeys(table: Table, _call: Call, argv: list[bytes]) -> bytes:
 @command(
     b"COMMAND|GETKEYSANDFLAGS", arity=-3, group="server", since="7.0.0", flags=_FLAGS,
     categories=_CONNECTION, needs=Table,
-    complexity="O(N) where N is the number of arguments to the command",
+    complexity="O(N), N: arguments",
 )  # fmt: skip
 def getkeysandflags(table: Table, call: Call, argv: list[bytes]) -> bytes:
     """Finds the keys in a request, and what it does to them."""

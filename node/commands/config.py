@@ -26,7 +26,7 @@ container(b"CONFIG", group="server", since="2.0.0", summary="A container for com
 
 @command(
     b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=Config,
-    complexity="O(N) when N is the number of configuration parameters provided",
+    complexity="O(N), N: directives",
 )  # fmt: skip
 def get(config: Config, call: Call, argv: list[bytes]) -> bytes:
     """Returns the values of the configuration parameters that match any of the patterns."""
@@ -44,7 +44,7 @@ def _encoded(config: Config, call: Call, patterns: list[bytes]) -> bytes:
 
 @command(
     b"CONFIG|SET", arity=-4, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, Loading),
-    tips=_EVERYWHERE, complexity="O(N) when N is the number of configuration parameters provided",
+    tips=_EVERYWHERE, complexity="O(N), N: directives",
 )  # fmt: skip
 def set_(config: Config, loading: Loading, call: Call, argv: list[bytes]) -> bytes:
     """Changes configuration parameters: all of those that are given, or none."""

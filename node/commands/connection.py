@@ -57,7 +57,7 @@ def ping(call: Call, argv: list[bytes]) -> bytes:
     categories=_CATEGORIES, complexity="O(1)",
 )  # fmt: skip
 def echo(_call: Call, argv: list[bytes]) -> bytes:
-    """Returns the given string."""
+    """Replies with its argument."""
     return bulk(argv[1])
 
 
@@ -66,7 +66,7 @@ def echo(_call: Call, argv: list[bytes]) -> bytes:
     categories=_CATEGORIES, complexity="O(1)",
 )  # fmt: skip
 def select(call: Call, argv: list[bytes]) -> bytes:
-    """Changes the selected database."""
+    """Chooses the database for this client's next requests."""
     index = int32(argv[1])
     if call.db.is_clustered and index != 0:
         raise CommandError(b"ERR SELECT is not allowed in cluster mode")
@@ -81,7 +81,7 @@ def select(call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)", deprecated_since="7.2.0", replaced_by="just closing the connection",
 )  # fmt: skip
 def quit_(call: Call, _argv: list[bytes]) -> bytes:
-    """Closes the connection."""
+    """Ends the connection after the reply."""
     call.session.close_after_reply()
     return OK
 
@@ -118,10 +118,10 @@ def reset(
 
 @command(
     b"AUTH", arity=-2, group="connection", since="1.0.0", flags=_SESSION, categories=_CATEGORIES,
-    complexity="O(N) where N is the number of passwords defined for the user", needs=Acl,
+    complexity="O(N), N: passwords of the user", needs=Acl,
 )  # fmt: skip
 def auth(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
-    """Authenticates the connection."""
+    """Logs the client in, as the default user or as the one named."""
     if len(argv) > 3:
         raise CommandError(SYNTAX)
     if len(argv) == 2 and acl.default_needs_no_password:

@@ -47,7 +47,7 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
 
 @command(
     b"DEBUG", arity=-2, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
-    complexity="Depends on subcommand.",
+    complexity="That of the subcommand",
     needs=(
         Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess,
     ),

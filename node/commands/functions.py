@@ -38,7 +38,7 @@ from node.values.glob import compile_glob
 
 _CATEGORIES = ("scripting",)
 _RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
-_COST = "Depends on the function that is executed."
+_COST = "That of the function"
 _WORST = "We cannot tell how the keys will be used so we assume the worst, "
 _EVERYWHERE = ("request_policy:all_shards", "response_policy:all_succeeded")
 
@@ -54,7 +54,7 @@ def _changed(call: Call) -> None:
     needs=Scripting,
 )  # fmt: skip
 def fcall(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Invokes a function."""
+    """Runs a function of a loaded library."""
     return scripting.fcall(call.session, argv, read_only=False)
 
 
@@ -63,20 +63,20 @@ def fcall(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     keys=[counted_keys(2, RO | ACCESS, _WORST + "RO and ACCESS")], categories=_CATEGORIES, needs=Scripting,
 )  # fmt: skip
 def fcall_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Invokes a read-only function."""
+    """Runs a function that is declared not to write."""
     return scripting.fcall(call.session, argv, read_only=True)
 
 
-container(b"FUNCTION", group="scripting", since="7.0.0", summary="A container for function commands.")
+container(b"FUNCTION", group="scripting", since="7.0.0", summary="Commands on libraries of functions.")
 
 
 @command(
     b"FUNCTION|LOAD", arity=-3, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE | DENYOOM,
-    categories=_CATEGORIES, complexity="O(1) (considering compilation time is redundant)", tips=_EVERYWHERE,
+    categories=_CATEGORIES, complexity="O(N), N: bytes of the library", tips=_EVERYWHERE,
     needs=Scripting,
 )  # fmt: skip
 def function_load(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Creates a library."""
+    """Adds a library, or replaces one; returns its name."""
     for option in argv[2:-1]:
         if option.upper() != b"REPLACE":
             raise CommandError(b"ERR Unknown option given: %b" % option)
@@ -90,7 +90,7 @@ def function_load(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     categories=_CATEGORIES, complexity="O(1)", tips=_EVERYWHERE, needs=Scripting,
 )  # fmt: skip
 def function_delete(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Deletes a library and its functions."""
+    """Removes a library with all of its functions."""
     scripting.libraries.delete(argv[2])
     _changed(call)
     return OK
@@ -98,10 +98,10 @@ def function_delete(scripting: Scripting, call: Call, argv: list[bytes]) -> byte
 
 @command(
     b"FUNCTION|FLUSH", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE, tips=_EVERYWHERE,
-    categories=_CATEGORIES, complexity="O(N) where N is the number of functions deleted", needs=Scripting,
+    categories=_CATEGORIES, complexity="O(N), N: functions", needs=Scripting,
 )  # fmt: skip
 def function_flush(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Deletes all libraries and functions."""
+    """Removes every library."""
     if len(argv) > 3:
         raise CommandError(
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try FUNCTION HELP." % argv[1]
@@ -115,11 +115,11 @@ def function_flush(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes
 
 @command(
     b"FUNCTION|LIST", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(N) where N is the number of functions", tips=("nondeterministic_output_order",),
+    complexity="O(N), N: functions", tips=("nondeterministic_output_order",),
     needs=Scripting,
 )  # fmt: skip
 def function_list(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Returns information about all libraries."""
+    """Returns the libraries with their functions, and on request their code."""
     with_code, pattern = False, None
     words = iter(argv[2:])
     for word in words:
@@ -169,7 +169,7 @@ def _described(call: Call, library: Library, with_code: bool) -> bytes:
     tips=("nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
 )  # fmt: skip
 def function_stats(scripting: Scripting, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns information about a function during execution."""
+    """Returns which function runs now, and how many there are."""
     reply = call.reply
     run = scripting.runs.current
     if run is not None and not run.is_function:
@@ -195,25 +195,27 @@ def function_stats(scripting: Scripting, call: Call, _argv: list[bytes]) -> byte
     )
 
 
-declare_kill(b"FUNCTION|KILL", "7.0.0", "Terminates a function during execution.", wants_function=True)
+declare_kill(
+    b"FUNCTION|KILL", "7.0.0", "Ends the running function, if it has not written.", wants_function=True
+)
 
 
 @command(
     b"FUNCTION|DUMP", arity=2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(N) where N is the number of functions", needs=Scripting,
+    complexity="O(N), N: functions", needs=Scripting,
 )  # fmt: skip
 def function_dump(scripting: Scripting, _call: Call, _argv: list[bytes]) -> bytes:
-    """Dumps all libraries into a serialized binary payload."""
+    """Returns all libraries as a payload for FUNCTION RESTORE."""
     return bulk(scripting.dump())
 
 
 @command(
     b"FUNCTION|RESTORE", arity=-3, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE | DENYOOM,
-    categories=_CATEGORIES, complexity="O(N) where N is the number of functions on the payload",
+    categories=_CATEGORIES, complexity="O(N), N: functions",
     tips=_EVERYWHERE, needs=Scripting,
 )  # fmt: skip
 def function_restore(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Restores all libraries from a payload."""
+    """Loads the libraries in a payload of FUNCTION DUMP."""
     if len(argv) > 4:
         raise syntax_error()
     policy = argv[3].upper() if len(argv) == 4 else b"APPEND"
@@ -231,7 +233,7 @@ def function_restore(scripting: Scripting, call: Call, argv: list[bytes]) -> byt
     categories=_CATEGORIES, complexity="O(1)",
 )  # fmt: skip
 def function_help(_call: Call, _argv: list[bytes]) -> bytes:
-    """Returns helpful text about the different subcommands."""
+    """Lists the subcommands."""
     return help_reply(
         "FUNCTION",
         (

@@ -144,7 +144,7 @@ def reset(hot_keys: HotKeys, _call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"HOTKEYS|GET", arity=2, group="server", since="8.6.0", flags=_FLAGS,
-    complexity="O(K) where K is the number of keys returned",
+    complexity="O(N), N: keys returned",
     tips=("nondeterministic_output", _SPECIAL, "response_policy:special"), needs=(HotKeys, ClusterAccess),
 )  # fmt: skip
 def get(hot_keys: HotKeys, access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:

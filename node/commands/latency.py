@@ -15,7 +15,7 @@ from node.session.call import Call
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _TIPS = ("nondeterministic_output", "request_policy:all_nodes", "response_policy:special")
 
-container(b"LATENCY", group="server", since="2.8.13", summary="A container for latency diagnostics commands.")
+container(b"LATENCY", group="server", since="2.8.13", summary="Commands on what has held clients up.")
 
 
 @command(
@@ -76,7 +76,7 @@ def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
 @command(
     b"LATENCY|HISTOGRAM", arity=-2, group="server", since="7.0.0", flags=_FLAGS, tips=_TIPS,
     needs=(Table, Timing),
-    complexity="O(N) where N is the number of commands with latency information being retrieved.",
+    complexity="O(N), N: commands",
 )  # fmt: skip
 def histogram(table: Table, timing: Timing, call: Call, argv: list[bytes]) -> bytes:
     """Returns how many calls of commands took how long, cumulated."""

@@ -74,7 +74,7 @@ def doctor(report: MemoryReport, call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"MEMORY|MALLOC-STATS", arity=2, group="server", since="4.0.0",
-    complexity="Depends on how much memory is allocated, could be slow",
+    complexity="O(N), N: blocks of the allocator",
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
 )  # fmt: skip
 def malloc_stats(call: Call, _argv: list[bytes]) -> bytes:
@@ -84,7 +84,7 @@ def malloc_stats(call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"MEMORY|PURGE", arity=2, group="server", since="4.0.0",
-    complexity="Depends on how much memory is allocated, could be slow",
+    complexity="O(N), N: blocks of the allocator",
     tips=["request_policy:all_shards", "response_policy:all_succeeded"],
 )  # fmt: skip
 def purge(_call: Call, _argv: list[bytes]) -> bytes:

@@ -40,12 +40,10 @@ def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
     ],
     find_keys=_find_keys, categories=["keyspace", "dangerous"], tips=["nondeterministic_output"],
     needs=(Moving, Blocking),
-    complexity="This command actually executes a DUMP+DEL in the source instance, and a RESTORE in the "
-    "target instance. See the pages of these commands for time complexity. Also an O(N) data transfer "
-    "between the two instances is performed.",
+    complexity="O(N), N: bytes of the values",
 )  # fmt: skip
 def migrate(moving: Moving, blocking: Blocking, call: Call, argv: list[bytes]) -> bytes | Block:
-    """Atomically transfers a key from one Redis instance to another."""
+    """Moves keys to another server, or copies them there."""
     return moving.begin(call, _order(argv), blocking.may_wait(call))
 
 

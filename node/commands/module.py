@@ -26,7 +26,7 @@ _DENIED = (
 _NOT_LOADED = b"ERR Error loading the extension. Please check the server logs."
 _CHANGES = ADMIN | NOSCRIPT | NO_ASYNC_LOADING
 
-container(b"MODULE", group="server", since="4.0.0", summary="A container for module commands.")
+container(b"MODULE", group="server", since="4.0.0", summary="Commands on modules.")
 
 
 def _check_allowed(config: Config, call: Call) -> None:
@@ -47,7 +47,7 @@ def _load(modules: Modules, path: bytes, args: list[bytes], settings: dict[bytes
     needs=(Config, Modules),
 )  # fmt: skip
 def load(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
-    """Loads a module."""
+    """Adds the commands of a module's file."""
     _check_allowed(config, call)
     return _load(modules, argv[2], argv[3:], {})
 
@@ -57,7 +57,7 @@ def load(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> byt
     needs=(Config, Modules),
 )  # fmt: skip
 def loadex(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
-    """Loads a module using extended parameters."""
+    """Adds the commands of a module's file, with values for its settings."""
     _check_allowed(config, call)
     settings: dict[bytes, bytes] = {}
     at = 3
@@ -78,7 +78,7 @@ def loadex(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> b
     needs=(Config, Modules),
 )  # fmt: skip
 def unload(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
-    """Unloads a module."""
+    """Takes a module's commands away."""
     _check_allowed(config, call)
     try:
         modules.unload(argv[2])
@@ -89,16 +89,16 @@ def unload(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> b
 
 @command(
     b"MODULE|LIST", arity=2, group="server", since="4.0.0", flags=ADMIN | NOSCRIPT, needs=Modules,
-    complexity="O(N) where N is the number of loaded modules.", tips=("nondeterministic_output_order",),
+    complexity="O(N), N: modules", tips=("nondeterministic_output_order",),
 )  # fmt: skip
 def list_(modules: Modules, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns all loaded modules."""
+    """Returns the name and version of each module."""
     return modules.listing(call.reply)
 
 
 @command(b"MODULE|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)")
 def help_(_call: Call, _argv: list[bytes]) -> bytes:
-    """Returns helpful text about the different subcommands."""
+    """Lists the subcommands."""
     return help_reply(
         "MODULE",
         (

@@ -19,7 +19,7 @@ _ANOTHER_CHILD = (
 
 @command(
     b"SAVE", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI,
-    complexity="O(N) where N is the total number of keys in all databases", needs=Saving,
+    complexity="O(N), N: keys", needs=Saving,
 )  # fmt: skip
 def save(saving: Saving, _call: Call, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk while everybody waits."""

@@ -52,29 +52,29 @@ def _pushed(call: Call, confirmations: bytes) -> bytes:
 
 @command(
     b"SUBSCRIBE", arity=-2, group="pubsub", since="2.0.0", flags=_SUBSCRIBE, needs=PubSub,
-    complexity="O(N) where N is the number of channels to subscribe to.",
+    complexity="O(N), N: channels",
 )  # fmt: skip
 def subscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Listens for messages published to channels."""
+    """Subscribes to channels."""
     return _pushed(call, b"".join([pubsub.subscribe(call.session, name) for name in argv[1:]]))
 
 
 @command(
     b"PSUBSCRIBE", arity=-2, group="pubsub", since="2.0.0", flags=_SUBSCRIBE, needs=PubSub,
-    complexity="O(N) where N is the number of patterns to subscribe to.",
+    complexity="O(N), N: patterns",
 )  # fmt: skip
 def psubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Listens for messages published to channels that match one or more patterns."""
+    """Subscribes to all channels that match some patterns."""
     return _pushed(call, b"".join([pubsub.subscribe_pattern(call.session, name) for name in argv[1:]]))
 
 
 @command(
     b"SSUBSCRIBE", arity=-2, group="pubsub", since="7.0.0", flags=_SUBSCRIBE, needs=PubSub,
     keys=[keys(1, KeyFlag.NOT_KEY)],
-    complexity="O(N) where N is the number of shard channels to subscribe to.",
+    complexity="O(N), N: channels",
 )  # fmt: skip
 def ssubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Listens for messages published to shard channels."""
+    """Subscribes to channels of this shard."""
     if call.session.deny_blocking:
         raise CommandError(b"ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
     return _pushed(call, b"".join([pubsub.subscribe_shard(call.session, name) for name in argv[1:]]))
@@ -82,7 +82,7 @@ def ssubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"UNSUBSCRIBE", arity=-1, group="pubsub", since="2.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
-    complexity="O(N) where N is the number of channels to unsubscribe.",
+    complexity="O(N), N: channels",
 )  # fmt: skip
 def unsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     """Stops listening to channels, or to all."""
@@ -91,7 +91,7 @@ def unsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUNSUBSCRIBE", arity=-1, group="pubsub", since="2.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
-    complexity="O(N) where N is the number of patterns to unsubscribe.",
+    complexity="O(N), N: patterns",
 )  # fmt: skip
 def punsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     """Stops listening to channels that match patterns, or to all such."""
@@ -101,7 +101,7 @@ def punsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
 @command(
     b"SUNSUBSCRIBE", arity=-1, group="pubsub", since="7.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
     keys=[keys(1, KeyFlag.NOT_KEY)],
-    complexity="O(N) where N is the number of shard channels to unsubscribe.",
+    complexity="O(N), N: channels",
 )  # fmt: skip
 def sunsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     """Stops listening to shard channels, or to all."""
@@ -113,21 +113,20 @@ def sunsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBLISH", arity=3, group="pubsub", since="2.0.0", flags=_PUBLISH, needs=PubSub,
-    complexity="O(N+M) where N is the number of clients subscribed to the receiving channel and M is the "
-    "total number of subscribed patterns (by any client).",
+    complexity="O(N + M), N: subscribers, M: patterns that may match",
 )  # fmt: skip
 def publish(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Posts a message to a channel."""
+    """Sends a message to a channel's subscribers; returns how many got it here."""
     return integer(pubsub.publish(call.session, argv[1], argv[2]))
 
 
 @command(
     b"SPUBLISH", arity=3, group="pubsub", since="7.0.0", flags=_PUBLISH, needs=PubSub,
     keys=[key(1, KeyFlag.NOT_KEY)],
-    complexity="O(N) where N is the number of clients subscribed to the receiving shard channel.",
+    complexity="O(N), N: subscribers",
 )  # fmt: skip
 def spublish(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Posts a message to a shard channel."""
+    """Sends a message to a channel's subscribers within its shard."""
     return integer(pubsub.publish(call.session, argv[1], argv[2], sharded=True))
 
 
@@ -147,8 +146,7 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|CHANNELS", arity=-2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
-    complexity="O(N) where N is the number of active channels, and assuming constant time pattern matching "
-    "(relatively short channels and patterns)",
+    complexity="O(N), N: channels with subscribers",
 )  # fmt: skip
 def channels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     """Returns the channels that clients are subscribed to, all or those that match a pattern."""
@@ -157,8 +155,7 @@ def channels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|SHARDCHANNELS", arity=-2, group="pubsub", since="7.0.0", flags=_LOOK, needs=PubSub,
-    complexity="O(N) where N is the number of active shard channels, and assuming constant time pattern "
-    "matching (relatively short shard channels).",
+    complexity="O(N), N: channels with subscribers",
 )  # fmt: skip
 def shardchannels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     """Returns the shard channels that clients are subscribed to, all or those that match a pattern."""
@@ -167,7 +164,7 @@ def shardchannels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|NUMSUB", arity=-2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
-    complexity="O(N) for the NUMSUB subcommand, where N is the number of requested channels",
+    complexity="O(N), N: channels",
 )  # fmt: skip
 def numsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the channels."""
@@ -177,7 +174,7 @@ def numsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|SHARDNUMSUB", arity=-2, group="pubsub", since="7.0.0", flags=_LOOK, needs=PubSub,
-    complexity="O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard channels",
+    complexity="O(N), N: channels",
 )  # fmt: skip
 def shardnumsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the shard channels."""

@@ -32,7 +32,7 @@ _CATEGORIES = ("scripting",)
 _RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
 _WRITES = _RUNS | MAY_REPLICATE
 _READS = _RUNS | READONLY
-_COST = "Depends on the script that is executed."
+_COST = "That of the script"
 _WORST = "We cannot tell how the keys will be used so we assume the worst, "
 _RW_KEYS = [counted_keys(2, RW | ACCESS | UPDATE, _WORST + "RW and UPDATE")]
 _RO_KEYS = [counted_keys(2, RO | ACCESS, _WORST + "RO and ACCESS")]
@@ -43,7 +43,7 @@ _RO_KEYS = [counted_keys(2, RO | ACCESS, _WORST + "RO and ACCESS")]
     categories=_CATEGORIES, needs=Scripting,
 )  # fmt: skip
 def eval_(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Executes a server-side Lua script."""
+    """Runs a script in Lua."""
     return scripting.eval(call.session, argv, read_only=False)
 
 
@@ -52,7 +52,7 @@ def eval_(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     categories=_CATEGORIES, needs=Scripting,
 )  # fmt: skip
 def eval_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Executes a read-only server-side Lua script."""
+    """Runs a script in Lua that may not write."""
     return scripting.eval(call.session, argv, read_only=True)
 
 
@@ -61,7 +61,7 @@ def eval_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     keys=[counted_keys(2, RW | ACCESS | UPDATE)], categories=_CATEGORIES, needs=Scripting,
 )  # fmt: skip
 def evalsha(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Executes a server-side Lua script by SHA1 digest."""
+    """Runs a script that the node knows, by its SHA-1."""
     return scripting.evalsha(call.session, argv, read_only=False)
 
 
@@ -70,43 +70,40 @@ def evalsha(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     keys=[counted_keys(2, RO | ACCESS)], categories=_CATEGORIES, needs=Scripting,
 )  # fmt: skip
 def evalsha_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Executes a read-only server-side Lua script by SHA1 digest."""
+    """Runs a known script that may not write, by its SHA-1."""
     return scripting.evalsha(call.session, argv, read_only=True)
 
 
-container(
-    b"SCRIPT", group="scripting", since="2.6.0", summary="A container for Lua scripts management commands."
-)
+container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands on scripts in Lua.")
 
 
 @command(
     b"SCRIPT|LOAD", arity=3, group="scripting", since="2.6.0", flags=NOSCRIPT | STALE, categories=_CATEGORIES,
-    complexity="O(N) with N being the length in bytes of the script body.",
+    complexity="O(N), N: bytes of the script",
     tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting,
 )  # fmt: skip
 def script_load(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
-    """Loads a server-side Lua script to the script cache."""
+    """Keeps a script without running it; returns its SHA-1."""
     return bulk(scripting.load_script(argv[2]))
 
 
 @command(
     b"SCRIPT|EXISTS", arity=-3, group="scripting", since="2.6.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(N) with N being the number of scripts to check (so checking a single script is an O(1) "
-    "operation).",
+    complexity="O(N), N: scripts",
     tips=("request_policy:all_shards", "response_policy:agg_logical_and"), needs=Scripting,
 )  # fmt: skip
 def script_exists(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
-    """Determines whether server-side Lua scripts exist in the script cache."""
+    """Returns for each SHA-1 whether the node knows such a script."""
     return array([ONE if name in scripting.scripts.by_name else ZERO for name in argv[2:]])
 
 
 @command(
     b"SCRIPT|FLUSH", arity=-2, group="scripting", since="2.6.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(N) with N being the number of scripts in cache",
+    complexity="O(N), N: scripts",
     tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting,
 )  # fmt: skip
 def script_flush(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
-    """Removes all server-side Lua scripts from the script cache."""
+    """Makes the node forget all scripts."""
     if len(argv) > 3 or (len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC")):
         raise CommandError(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
     scripting.flush_scripts()
@@ -128,9 +125,7 @@ def declare_kill(name: bytes, since: str, summary: str, *, wants_function: bool)
     )(kill)  # fmt: skip
 
 
-declare_kill(
-    b"SCRIPT|KILL", "2.6.0", "Terminates a server-side Lua script during execution.", wants_function=False
-)
+declare_kill(b"SCRIPT|KILL", "2.6.0", "Ends the running script, if it has not written.", wants_function=False)
 
 
 @command(
@@ -150,7 +145,7 @@ def script_show(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=Scripting,
 )  # fmt: skip
 def script_debug(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Sets the debug mode of server-side Lua scripts."""
+    """Has this client's next script run under the debugger, or not."""
     mode = argv[2].upper()
     if mode not in (b"YES", b"SYNC", b"NO"):
         raise CommandError(b"ERR Use SCRIPT DEBUG YES/SYNC/NO")
@@ -166,7 +161,7 @@ def script_debug(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)",
 )  # fmt: skip
 def script_help(_call: Call, _argv: list[bytes]) -> bytes:
-    """Returns helpful text about the different subcommands."""
+    """Lists the subcommands."""
     return help_reply(
         "SCRIPT",
         (

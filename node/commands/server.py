@@ -43,7 +43,7 @@ SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
 
 @command(
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N) where N is the number of keys in the selected database", needs=(Disposal, Config),
+    complexity="O(N), N: keys", needs=(Disposal, Config),
 )  # fmt: skip
 def flushdb(disposal: Disposal, config: Config, call: Call, argv: list[bytes]) -> bytes:
     """Removes all keys from the selected database."""
@@ -53,10 +53,10 @@ def flushdb(disposal: Disposal, config: Config, call: Call, argv: list[bytes]) -
 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N) where N is the total number of keys in all databases", needs=(Disposal, Config, Saving),
+    complexity="O(N), N: keys", needs=(Disposal, Config, Saving),
 )  # fmt: skip
 def flushall(disposal: Disposal, config: Config, saving: Saving, call: Call, argv: list[bytes]) -> bytes:
-    """Removes all keys from all databases."""
+    """Empties every database."""
     _flush(call, call.databases, argv, disposal, config)
     saving.flushed()
     return OK
@@ -87,11 +87,11 @@ def _flush(
 
 @command(
     b"SWAPDB", arity=3, group="server", since="4.0.0", flags=WRITE | FAST, categories=_DESTRUCTIVE,
-    complexity="O(N) where N is the count of clients watching or blocking on keys from both databases.",
+    complexity="O(N), N: clients that watch keys or wait for them",
     needs=Config,
 )  # fmt: skip
 def swapdb(config: Config, call: Call, argv: list[bytes]) -> bytes:
-    """Swaps two databases."""
+    """Exchanges the contents of two databases."""
     if config[CLUSTER_ENABLED]:
         raise CommandError(b"ERR SWAPDB is not allowed in cluster mode")
     first = int32(argv[1], b"ERR invalid first DB index")
@@ -132,8 +132,7 @@ def lolwut(call: Call, argv: list[bytes]) -> bytes:
 @command(
     b"SHUTDOWN", arity=-1, group="server", since="1.0.0", needs=(Lifecycle, Clients, Scripting, Config),
     flags=ADMIN | NOSCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY,
-    complexity="O(N) when saving, where N is the total number of keys in all databases when saving data, "
-    "otherwise O(1)",
+    complexity="O(N), N: keys that are saved",
 )  # fmt: skip
 def shutdown(
     lifecycle: Lifecycle,

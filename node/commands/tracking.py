@@ -21,7 +21,7 @@ _CONNECTION = ("connection",)
 
 @command(
     b"CLIENT|TRACKING", arity=-3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1). Some options may introduce additional complexity.", needs=(Tracking, Clients),
+    complexity="O(N), N: prefixes", needs=(Tracking, Clients),
 )  # fmt: skip
 def tracking(tracking: Tracking, clients: Clients, call: Call, argv: list[bytes]) -> bytes:
     """Chooses whether, and how, this client is told when what it has read is true no longer."""

@@ -21,14 +21,14 @@ _CATEGORIES = ("transaction",)
     complexity="O(1)", needs=Transactions,
 )  # fmt: skip
 def multi(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
-    """Starts a transaction."""
+    """Begins a transaction: requests are queued until EXEC."""
     transactions.begin(call.session)
     return OK
 
 
 @command(
     b"EXEC", arity=1, group="transactions", since="1.2.0", flags=NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG,
-    categories=_CATEGORIES, complexity="Depends on commands in the transaction", needs=Transactions,
+    categories=_CATEGORIES, complexity="That of the queued requests", needs=Transactions,
 )  # fmt: skip
 def exec_(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
     """Executes all commands of a transaction."""
@@ -40,7 +40,7 @@ def exec_(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"DISCARD", arity=1, group="transactions", since="2.0.0", flags=_FLAGS, categories=_CATEGORIES,
-    complexity="O(N), when N is the number of queued commands", needs=Transactions,
+    complexity="O(N), N: requests queued", needs=Transactions,
 )  # fmt: skip
 def discard(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
     """Forgets the commands of a transaction, and what is watched."""
@@ -52,7 +52,7 @@ def discard(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes
 
 @command(
     b"WATCH", arity=-2, group="transactions", since="2.2.0", flags=_FLAGS, categories=_CATEGORIES,
-    keys=[keys(1, RO)], complexity="O(1) for every key.", needs=Transactions,
+    keys=[keys(1, RO)], complexity="O(N), N: keys", needs=Transactions,
 )  # fmt: skip
 def watch(transactions: Transactions, call: Call, argv: list[bytes]) -> bytes:
     """Lets the next transaction run only if these keys do not change before."""

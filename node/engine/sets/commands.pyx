@@ -281,7 +281,7 @@ compiled(
     complexity="O(M), M: members given", **OF_SETS,
 )
 compiled(
-    whole(smove), b"SMOVE", "Moves a member from one set to another.",
+    whole(smove), b"SMOVE", "Takes a member out of one set and puts it into another.",
     arity=4, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE), key_at(2, RW | INSERT)],
     complexity="O(1)", **OF_SETS,
 )
@@ -298,7 +298,7 @@ compiled(
     arity=-3, since="6.2.0", flags=READONLY | FAST, keys=READS, complexity="O(M), M: members given", **OF_SETS,
 )
 compiled(
-    whole(smembers), b"SMEMBERS", "Returns all members of a set.",
+    whole(smembers), b"SMEMBERS", "Returns what a set holds.",
     arity=2, since="1.0.0", flags=READONLY, keys=READS, complexity="O(N)",
     tips=["nondeterministic_output_order"], **OF_SETS,
 )

@@ -168,7 +168,7 @@ OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 container(b"XGROUP", group="stream", since="5.0.0", summary="Commands that change consumer groups.")
 
 compiled(
-    whole(create), b"XGROUP|CREATE", "Creates a consumer group.",
+    whole(create), b"XGROUP|CREATE", "Adds a group of consumers to a stream.",
     arity=-5, since="5.0.0", flags=WRITE | DENYOOM, keys=[key_at(2, RW | INSERT)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(

@@ -500,10 +500,10 @@ compiled(
     whole(bitfield), b"BITFIELD", "Reads and changes integers of any width in a string, several in one command.",
     arity=-2, since="3.2.0", flags=WRITE | DENYOOM,
     keys=[key_at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS, "This command allows both access and modification of the key")],
-    complexity="O(1) for each subcommand specified", **OF_BITMAPS,
+    complexity="O(N), N: operations", **OF_BITMAPS,
 )
 compiled(
     whole(bitfield_ro), b"BITFIELD_RO", "Reads integers of any width in a string.",
     arity=-2, since="6.0.0", flags=READONLY | FAST, keys=[key_at(1, RO | ACCESS)],
-    complexity="O(1) for each subcommand specified", **OF_BITMAPS,
+    complexity="O(N), N: operations", **OF_BITMAPS,
 )

@@ -320,7 +320,7 @@ OF_STRINGS = {"group": "string", "categories": ["string"]}
 COUNTS = {"flags": WRITE | DENYOOM | FAST, "keys": [key_at(1, RW | ACCESS | UPDATE)], "complexity": "O(1)", **OF_STRINGS}
 
 compiled(
-    whole(get), b"GET", "Returns the string value of a key.",
+    whole(get), b"GET", "Returns the string at a key, or null.",
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_STRINGS,
 )
 compiled(

@@ -84,22 +84,19 @@ cdef int strlen(Request request) noexcept nogil:
 
 OF_STRINGS = {"group": "string", "categories": ["string"]}
 RANGE_COMPLEXITY = (
-    "O(N) where N is the length of the returned string. The complexity is ultimately determined by the returned length, but "
-    "because creating a substring from an existing string is very cheap, it can be considered O(1) for small strings."
+    "O(M), M: bytes returned"
 )
 
 compiled(
     whole(append), b"APPEND", "Appends a string to the value of a key and returns the length; creates the key when there is none.",
     arity=3, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)],
-    complexity="O(1). The amortized time complexity is O(1) assuming the appended value is small and the already present value is of "
-    "any size, since the dynamic string library used by the server will double the free space available on every reallocation.",
+    complexity="O(M) amortised, M: bytes added",
     **OF_STRINGS,
 )
 compiled(
     whole(setrange), b"SETRANGE", "Overwrites a part of a string from an offset on, with zero bytes before it where it was shorter.",
     arity=4, since="2.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)],
-    complexity="O(1), not counting the time taken to copy the new string in place. Usually, this string is very small so the "
-    "amortized complexity is O(1). Otherwise, complexity is O(M) with M being the length of the value argument.",
+    complexity="O(M), M: bytes written, or by which the string grows",
     **OF_STRINGS,
 )
 compiled(

@@ -111,18 +111,18 @@ _OF_STRINGS = {"group": "string", "categories": ["string"]}
 compiled(
     whole(mget), b"MGET", "Returns the string values of several keys; null for a key that has none.",
     arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO | ACCESS)],
-    complexity="O(N) where N is the number of keys to retrieve.", tips=["request_policy:multi_shard"], **_OF_STRINGS,
+    complexity="O(N), N: keys", tips=["request_policy:multi_shard"], **_OF_STRINGS,
 )
 compiled(
     whole(mset), b"MSET", "Sets the string values of several keys.",
     arity=-3, since="1.0.1", flags=WRITE | DENYOOM, keys=[keys(1, OW | UPDATE, step=2)],
-    complexity="O(N) where N is the number of keys to set.",
+    complexity="O(N), N: keys",
     tips=["request_policy:multi_shard", "response_policy:all_succeeded"], **_OF_STRINGS,
 )
 compiled(
     whole(msetnx), b"MSETNX", "Sets the string values of several keys only when none of them exists.",
     arity=-3, since="1.0.1", flags=WRITE | DENYOOM, keys=[keys(1, OW | INSERT, step=2)],
-    complexity="O(N) where N is the number of keys to set.", **_OF_STRINGS,
+    complexity="O(N), N: keys", **_OF_STRINGS,
 )
 compiled(
     whole(msetex), b"MSETEX", "Sets the string values of several keys, with one time to live for all.",

@@ -188,7 +188,7 @@ compiled(
     arity=-5, flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: members given", **OF_GEO,
 )
 compiled(
-    whole(geodist), b"GEODIST", "Returns the distance between two members of a geospatial index.",
+    whole(geodist), b"GEODIST", "Returns how far two places of a geospatial index are apart.",
     arity=-4, complexity="O(1)", **READS,
 )
 compiled(

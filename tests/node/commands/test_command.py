@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hiredis
 import pytest
+import redis
 
 
 def test_info_has_ten_elements(client):
@@ -67,6 +68,24 @@ def test_every_command_has_a_summary(client):
     client.call("HELLO", 3)
     docs = client.call("COMMAND", "DOCS")
     assert [name for name, fields in docs.items() if not fields.get(b"summary")] == []
+
+
+@pytest.mark.parametrize("peer", ["redis-8/redis-server", "valkey-9/valkey-server"])
+def test_the_texts_are_our_own(client, start_peer, peer):
+    """But for a bare formula."""
+
+    def texts(docs):
+        for fields in docs.values():
+            yield from (fields.get(name, b"") for name in (b"summary", b"complexity"))
+            yield from texts(fields.get(b"subcommands", {}))
+
+    client.call("HELLO", 3)
+    with redis.Redis(port=start_peer(peer).port, protocol=3) as other:
+        other.response_callbacks.clear()
+        theirs = {*texts(other.execute_command("COMMAND", "DOCS"))}
+    assert {
+        text for text in texts(client.call("COMMAND", "DOCS")) if text in theirs and len(text) > 12
+    } == set()
 
 
 def test_list(client):
