@@ -113,6 +113,8 @@ CLUSTER|SETSLOT slot:i subcommand=<IMPORTING importing/node-id | MIGRATING migra
 CLUSTER|SLAVES node-id
 CLUSTER|SLOT-STATS filter=<SLOTSRANGE slotsrange=(start-slot:i end-slot:i)
     | ORDERBY orderby=(metric [LIMIT limit:i] [order=<ASC | DESC>])>
+CLUSTER|SYNCSLOTS subcommand=<SYNC sync=(task-id range=(start-slot:i end-slot:i)...) | RDBCHANNEL task-id
+    | SNAPSHOT-EOF | STREAM-EOF | ACK ack=(state offset:i) | FAIL error | CONF conf=(option value)...>
 CLUSTERSCAN cursor [MATCH match-pattern:p] [COUNT count:i] [TYPE type] [SLOT slot:i]
 COMMAND|DOCS [command-name...]
 COMMAND|GETKEYS command [arg...]

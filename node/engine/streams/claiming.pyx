@@ -7,7 +7,7 @@ XACK for each that went, and an XGROUP CREATECONSUMER for a consumer that no XCL
 Source: the pages of these commands; t_stream.c of Redis 7.2 for the order of checks; the running redis-server 8.8.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t
+from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t, uint32_t
 
 from node.engine.buffer cimport Buffer, append, close
 from node.engine.command cimport whole
@@ -98,7 +98,7 @@ cdef bint _read_return(Request request, Return* asked) noexcept nogil:
     asked.first, asked.times, asked.forces = 0, NOT_GIVEN, False
     while word < request.count:
         if word + 1 < request.count and request.is_word(word, b"ids"):
-            if not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or count <= 0:
+            if not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or not 0 < count <= INT32_MAX:
                 request.refuse(b"ERR numids must be a positive integer")
                 return False
             if count > request.count - word - 2:
