@@ -2,7 +2,7 @@
 other types in standalone mode (redis-benchmark's MSET names keys of many slots).
 
 `make bench` prints medians of redis-benchmark's rates and of the server's CPU time a command, their ratios,
-and the memory a key takes. Server and client are pinned to a core each when there are two. The machine is
+and memory.py's table. Server and client are pinned to a core each when there are two. The machine is
 shared and noisy, so the ratios of one run are what counts; CPU time a command is the steadier of the two.
 
 `persistence` is what keeping data costs: saving, loading, copying to a replica, and writing beside that;
@@ -21,20 +21,19 @@ import csv
 import io
 import json
 import os
-import random
 import signal
-import socket
 import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from collections.abc import Iterator
 from pathlib import Path
 
+import memory
 import pauses
 import persistence
 import snapshots
+from lineup import free_port
 from peer import COMMANDS, demand, peer_version
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -61,7 +60,6 @@ TYPES: dict[str, list[str]] = {
 PUBLISH has one subscriber.
 """
 
-MEMORY_KEYS = 1_000_000
 KEPT_KEYS = 1_000_000
 CLIENTS = 50
 VALUE_BYTES = 32
@@ -120,23 +118,6 @@ class Server:
             self.process.wait()
 
 
-def free_port() -> int:
-    """A client port below 22000 whose bus port (10000 above) is free too.
-
-    Any of them, since other benchmarks may look for one at the same time.
-    """
-    for port in random.sample(range(18000, 22000), 4000):
-        try:
-            for number in (port, port + 10000):
-                with socket.socket() as probe:
-                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                    probe.bind(("127.0.0.1", number))
-        except OSError:
-            continue
-        return port
-    raise SystemExit("bench: no free port between 18000 and 22000")
-
-
 def wait_for(condition, what: str, timeout_s: float = 20.0) -> None:
     end_s = time.monotonic() + timeout_s
     while not condition():
@@ -177,69 +158,9 @@ def measure(
     return float(ours[0][1]), used_s / (requests * runs) * 1e6
 
 
-def fill(server: Server, commands: Iterable[list[bytes]]) -> None:
-    """Sends commands in pipelines of 500 and waits for as many replies of a line each."""
-    with socket.create_connection(("127.0.0.1", server.port)) as link:
-        for batch in batched(commands, 500):
-            link.sendall(b"".join(encode(command) for command in batch))
-            waited = len(batch)
-            while waited:
-                waited -= link.recv(65536).count(b"\r\n")
-
-
 def encode(command: list[bytes]) -> bytes:
     head = b"*%d\r\n" % len(command)
     return head + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in command)
-
-
-def batched(items: Iterable[list[bytes]], size: int) -> Iterator[list[list[bytes]]]:
-    iterator = iter(items)
-    while batch := list(islice(iterator, size)):
-        yield batch
-
-
-def small_strings() -> Iterator[list[bytes]]:
-    for number in range(MEMORY_KEYS):
-        yield [b"SET", b"k%09d" % number, b"value%05d" % (number % 100_000)]
-
-
-def small_hashes() -> Iterator[list[bytes]]:
-    for number in range(100_000):
-        fields = [word for n in range(10) for word in (b"field%d" % n, b"value%05d" % n)]
-        yield [b"HSET", b"hash:%d" % number, *fields]
-
-
-def small_lists() -> Iterator[list[bytes]]:
-    for number in range(100_000):
-        yield [b"RPUSH", b"list:%d" % number, *(b"element%d" % n for n in range(10))]
-
-
-def one_zset() -> Iterator[list[bytes]]:
-    for number in range(100_000):
-        yield [b"ZADD", b"zset", b"%d" % (number * 7919 % 1_000_003), b"member:%d" % number]
-
-
-def one_set() -> Iterator[list[bytes]]:
-    for number in range(1_000_000):
-        yield [b"SADD", b"set", b"member:%d" % number]
-
-
-MEMORY: dict[str, tuple[Callable[[], Iterator[list[bytes]]], int]] = {
-    "a million strings of 10 + 10 bytes": (small_strings, MEMORY_KEYS),
-    "100,000 hashes of ten fields": (small_hashes, 100_000),
-    "100,000 lists of ten elements": (small_lists, 100_000),
-    "a sorted set of 100,000": (one_zset, 100_000),
-    "a set of a million": (one_set, 1_000_000),
-}
-"""What is stored → how, and how many units its bytes are divided by."""
-
-
-def memory_of(server: Server, what: str) -> float:
-    """Bytes of resident memory a unit."""
-    commands, units = MEMORY[what]
-    before = server.rss_bytes()
-    fill(server, commands())
-    return (server.rss_bytes() - before) / units
 
 
 def main() -> None:
@@ -259,8 +180,6 @@ def main() -> None:
         if options.only in (None, part):
             with servers(server_cpu, in_cluster) as pair:
                 run(pair, options, client_cpu, results)
-    if options.only in (None, "memory") and not options.quick and not options.tests:
-        run_memory(server_cpu, results)
     if options.only in (None, "persistence") and not options.tests:
         run_persistence(options, results)
     found = {}
@@ -270,7 +189,10 @@ def main() -> None:
             for at, what in enumerate(("median", "p99", "longest")):
                 times = {name: [figures[at]] for name, figures in by_server.items()}
                 results[f"an answer, {situation}: {what}, ms"] = times
-    show(results, options.json)
+    if results:
+        show(results, options.json)
+    if options.only in (None, "memory") and not (options.quick or options.tests or options.json):
+        memory.show(list(memory.ROWS))
 
 
 Results = dict[str, dict[str, list[float]]]
@@ -324,14 +246,6 @@ def run_rates(
                         results.setdefault(row, {}).setdefault(server.name, []).append(figure)
 
 
-def run_memory(cpu: str | None, results: Results) -> None:
-    """Each with fresh servers, since memory freed by one would hide what the next takes."""
-    for what in MEMORY:
-        with servers(cpu, in_cluster=False) as pair:
-            for server in pair:
-                results.setdefault(f"{what}, bytes each", {})[server.name] = [memory_of(server, what)]
-
-
 def kept_keys(options: argparse.Namespace) -> int:
     return KEPT_KEYS // 10 if options.quick else KEPT_KEYS
 
@@ -371,11 +285,9 @@ def show(results: dict[str, dict[str, list[float]]], as_json: bool) -> None:
         print(json.dumps(medians, indent=2))
         return
     print(f"{'':60}{'shoal':>12}{peer_version():>14}{'ratio':>8}")
-    for measure, by_server in sorted(
-        medians.items(), key=lambda item: ("CPU us" in item[0], "each" in item[0])
-    ):
+    for measure, by_server in sorted(medians.items(), key=lambda item: "CPU us" in item[0]):
         ours, theirs = by_server["shoal"], by_server["peer"]
-        digits = 0 if "requests/s" in measure or "each" in measure else 2
+        digits = 0 if "requests/s" in measure else 2
         print(f"{measure:60}{ours:12.{digits}f}{theirs:14.{digits}f}{ours / theirs:8.2f}")
 
 

@@ -1,251 +1,221 @@
-"""CPU time that saving, loading and a full synchronisation take, by type: Shoal beside its peer (peer.py).
+"""CPU time of a start, BGSAVE and a full synchronisation, by type, beside the quicker peer (lineup.py).
 
-    python tests/bench/dumps.py [--elements 1000000] [--rounds 3] [--only strings,hashes]
+    python tests/bench/dumps.py [--elements 1000000] [--rounds 3] [--only "hashes,one hash"]
 
-Each data set has a million elements of 10 bytes: strings under keys as long, or collections of ten. The
-servers take turns in every measure; told are the medians of the rounds, and Shoal's relative to the peer's.
-BGSAVE is the child's time. Loading is a start with the file less one without. A synchronisation is the time
-of the primary with its child, and of the replica. Copied memory is what a child that saves has for itself in
-the end, while clients read all the time.
+Each data set has a million elements of 10 bytes: in values of ten (a string is one element), or all in one
+value. The servers take turns in every measure, and medians of the rounds are printed. `load` is the part of a
+start that depends on the data, measured as DEBUG RELOAD of a fresh process; `whole start` has the process's
+own beginning too. BGSAVE and the primary's part of a synchronisation include the child.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
-import shutil
 import statistics
-import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import islice
 from pathlib import Path
 
 import hiredis
-from peer import peer_version
+from lineup import best_peer, lineup
 from snapshots import DEADLINE_S, Client, Server
 
-SIZE = 10
+SMALL = 10
+"""Elements of a small value, and of a request."""
+PIPELINE = 1000
+MEASURES = ("load", "whole start", "BGSAVE", "sync, primary", "sync, replica")
+OPTIONS = ["--repl-diskless-sync-delay", "0", "--enable-debug-command", "local"]
 Words = tuple[str, ...]
+
+
+def _element(number: int) -> str:
+    return f"val:{number * 7919 % 1_000_003:06d}"
 
 
 def _strings(count: int) -> Iterator[Words]:
     for number in range(count):
-        yield "SET", f"key:{number:06d}", f"val:{number:06d}"
+        yield "SET", f"key:{number:06d}", _element(number)
 
 
-def _collections(command: str, count: int) -> Iterator[Words]:
-    for number in range(count // SIZE):
-        words = [command, f"key:{number:06d}"]
-        for at in range(SIZE):
+def _one_string(count: int) -> Iterator[Words]:
+    for first in range(0, count, SMALL):
+        yield "APPEND", "key", "".join(map(_element, range(first, first + SMALL)))
+
+
+def _collections(command: str, size: int | None, count: int) -> Iterator[Words]:
+    """Values of `size` elements; None puts all into one."""
+    size = size or count
+    for first in range(0, count, SMALL):
+        words = [command, f"key:{first // size:06d}"]
+        for number in range(first, first + SMALL):
             if command == "HSET":
-                words.append(f"field:{at:04d}")
+                words.append(f"f:{number % size:08d}")
             if command == "ZADD":
-                words.append(str(number * 7919 % 1000 + at))
-            words.append(f"val:{number * SIZE + at:06d}")
+                words.append(str(number * 104_729 % 999_983))
+            words.append(_element(number))
         yield tuple(words)
 
 
-DATA: dict[str, tuple[Callable[[int], Iterable[Words]], Words]] = {
-    "strings": (_strings, ("GET", "key:__rand_int__")),
-    "hashes": (lambda count: _collections("HSET", count), ("HGET", "key:__rand_int__", "field:0003")),
-    "lists": (lambda count: _collections("RPUSH", count), ("LINDEX", "key:__rand_int__", "3")),
-    "sets": (lambda count: _collections("SADD", count), ("SCARD", "key:__rand_int__")),
-    "sorted sets": (lambda count: _collections("ZADD", count), ("ZCARD", "key:__rand_int__")),
+def _streams(size: int | None, count: int) -> Iterator[Words]:
+    size = size or count
+    for number in range(count):
+        yield (
+            "XADD",
+            f"key:{number // size:06d}",
+            f"{1_700_000_000_000 + number}-0",
+            "field",
+            _element(number),
+        )
+
+
+DATA: dict[str, Callable[[int], Iterator[Words]]] = {
+    "strings": _strings,
+    "one string": _one_string,
+    "hashes": partial(_collections, "HSET", SMALL),
+    "one hash": partial(_collections, "HSET", None),
+    "lists": partial(_collections, "RPUSH", SMALL),
+    "one list": partial(_collections, "RPUSH", None),
+    "sets": partial(_collections, "SADD", SMALL),
+    "one set": partial(_collections, "SADD", None),
+    "sorted sets": partial(_collections, "ZADD", SMALL),
+    "one sorted set": partial(_collections, "ZADD", None),
+    "streams": partial(_streams, SMALL),
+    "one stream": partial(_streams, None),
 }
-MEASURES = ("SAVE", "BGSAVE", "load", "sync, primary", "sync, replica", "copied MB", "of MB")
 
 
-def fill(client: Client, commands: Iterable[Words]) -> None:
-    """In pipelines of a thousand."""
-    waiting = list[bytes]()
-    for command in commands:
-        waiting.append(hiredis.pack_command(command))
-        if len(waiting) == 1000:
-            send(client, waiting)
-    send(client, waiting)
-
-
-def send(client: Client, waiting: list[bytes]) -> None:
-    client.socket.sendall(b"".join(waiting))
-    for _ in waiting:
-        client.reply()
-    waiting.clear()
-
-
-def children_cpu_s(server: Server) -> float:
-    """Of those that have ended."""
-    assert server.process is not None
-    fields = Path(f"/proc/{server.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+def fill(clients: list[Client], commands: Iterator[Words]) -> None:
+    while some := list(islice(commands, PIPELINE)):
+        packed = b"".join(map(hiredis.pack_command, some))
+        for client in clients:
+            client.socket.sendall(packed)
+        for client in clients:
+            for _ in some:
+                if isinstance(reply := client.reply(), hiredis.ReplyError):
+                    raise reply
 
 
 def own_cpu_s(server: Server) -> float:
-    """Of all threads, to the microsecond."""
+    """Of all threads, those that have ended too."""
     assert server.process is not None
-    threads = Path(f"/proc/{server.process.pid}/task").glob("*/schedstat")
-    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
+    return time.clock_gettime(~server.process.pid << 3 | 2)  # what clock_getcpuclockid(3) returns
 
 
-def background_save(client: Client) -> None:
-    client.call("BGSAVE")
-    while client.info("persistence")["rdb_bgsave_in_progress"] == "1":
-        time.sleep(0.02)
+def children_cpu_s(client: Client) -> float:
+    """Of those that have ended."""
+    cpu = client.info("cpu")
+    return float(cpu["used_cpu_sys_children"]) + float(cpu["used_cpu_user_children"])
 
 
-def private_mb(pid: int) -> float:
-    with suppress(OSError):
-        for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
-            if line.startswith("Private_Dirty:"):
-                return int(line.split()[1]) / 1024
-    return 0.0
+def wait_until(condition: Callable[[], bool]) -> None:
+    deadline_s = time.monotonic() + DEADLINE_S
+    while not condition():
+        if time.monotonic() > deadline_s:
+            raise TimeoutError
+        time.sleep(0.005)
 
 
-def copied_mb(server: Server, client: Client, read: Words, keys: int) -> float:
-    """What a child that saves has come to have for itself, while 20 clients read."""
+def is_childless(server: Server) -> bool:
     assert server.process is not None
-    command = [
-        "redis-benchmark",
-        "-p",
-        str(server.port),
-        "-c",
-        "20",
-        "-P",
-        "16",
-        "-r",
-        str(keys),
-        "-n",
-        "100000000",
-    ]
-    reads = subprocess.Popen([*command, *read], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    most = 0.0
-    try:
-        time.sleep(0.5)
-        client.call("BGSAVE")
-        while True:
-            children = (
-                Path(f"/proc/{server.process.pid}/task/{server.process.pid}/children").read_text().split()
-            )
-            if not children:
-                return most
-            most = max(most, private_mb(int(children[0])))
-            time.sleep(0.01)
-    finally:
-        reads.kill()
-        reads.wait()
+    return not Path(f"/proc/{server.process.pid}/task/{server.process.pid}/children").read_text()
 
 
-def resident_mb(server: Server) -> float:
-    assert server.process is not None
-    pages = int(Path(f"/proc/{server.process.pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE") / 2**20
-
-
-def synchronise(primary: Server) -> tuple[float, float]:
-    """CPU seconds of the primary with its child, and of a new replica."""
-    directory = tempfile.mkdtemp(prefix="shoal-bench-")
-    replica = Server(primary.name, directory)
-    try:
-        replica.start()
-        client = Client(replica.port)
-        source = Client(primary.port)
-        source.call("CONFIG", "SET", "repl-diskless-sync-delay", "0")
-        keys = source.call("DBSIZE")
-        before_s = own_cpu_s(primary) + children_cpu_s(primary), own_cpu_s(replica)
-        client.call("REPLICAOF", "127.0.0.1", primary.port)
-        deadline_s = time.monotonic() + DEADLINE_S
-        while client.info("replication")["master_link_status"] != "up" or client.call("DBSIZE") != keys:
-            if time.monotonic() > deadline_s:
-                raise TimeoutError("no replica within the deadline")
-            time.sleep(0.05)
-        return own_cpu_s(primary) + children_cpu_s(primary) - before_s[0], own_cpu_s(replica) - before_s[1]
-    finally:
-        if replica.process is not None:
-            replica.stop()
-        shutil.rmtree(directory)
+@contextmanager
+def running(name: str, command: list[str]) -> Iterator[Server]:
+    with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
+        server = Server(name, directory, command)
+        try:
+            server.start()
+            yield server
+        finally:
+            server.stop()
 
 
 class Bench:
-    """One server with its data set, and what was measured."""
+    """One server with its data set, and what was measured. Nothing asks a server while it is measured."""
 
-    def __init__(self, name: str, kind: str, elements: int) -> None:
-        self.directory = tempfile.mkdtemp(prefix="shoal-bench-")
-        self.server = Server(name, self.directory)
-        self.server.start()
-        self.client = Client(self.server.port)
-        make, self.read = DATA[kind]
-        fill(self.client, make(elements))
-        self.keys = elements if kind == "strings" else elements // SIZE
+    def __init__(self, server: Server) -> None:
+        self.server = server
+        self.client = Client(server.port)
         self.figures: dict[str, list[float]] = {measure: [] for measure in MEASURES}
 
     def save(self) -> None:
-        before_s = own_cpu_s(self.server)
-        if self.client.call("SAVE") != b"OK":
-            raise AssertionError("SAVE failed")
-        self.figures["SAVE"].append(own_cpu_s(self.server) - before_s)
-
-    def save_in_background(self) -> None:
-        before_s = children_cpu_s(self.server)
-        background_save(self.client)
-        self.figures["BGSAVE"].append(children_cpu_s(self.server) - before_s)
+        with self._measured("BGSAVE"):
+            self.client.call("BGSAVE")
+        assert self.client.info("persistence")["rdb_last_bgsave_status"] == "ok"
 
     def synchronise(self) -> None:
-        primary_s, replica_s = synchronise(self.server)
-        self.figures["sync, primary"].append(primary_s)
-        self.figures["sync, replica"].append(replica_s)
-
-    def copy(self) -> None:
-        self.figures["of MB"].append(resident_mb(self.server))
-        self.figures["copied MB"].append(copied_mb(self.server, self.client, self.read, self.keys))
+        with running(self.server.name, self.server.command) as replica:
+            client = Client(replica.port)
+            before_s = own_cpu_s(replica)
+            with self._measured("sync, primary"):
+                client.call("REPLICAOF", "127.0.0.1", self.server.port)
+                wait_until(lambda: "sync: Finished with success" in replica.log.read_text())
+                self.figures["sync, replica"].append(own_cpu_s(replica) - before_s)
+            assert client.call("DBSIZE") == self.client.call("DBSIZE")
 
     def load(self) -> None:
+        with running(self.server.name, self.server.command) as fresh:
+            client = Client(fresh.port)
+            Path(fresh.directory, "dump.rdb").hardlink_to(Path(self.server.directory, "dump.rdb"))
+            before_s = own_cpu_s(fresh)
+            client.call("DEBUG", "RELOAD", "NOSAVE")
+            self.figures["load"].append(own_cpu_s(fresh) - before_s)
+            assert client.call("DBSIZE") == self.client.call("DBSIZE")
+
+    def restart(self) -> None:
+        keys = self.client.call("DBSIZE")
         self.server.stop()
-        with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-            empty = Server(self.server.name, directory)
-            empty.start()
-            empty_s = own_cpu_s(empty)
-            empty.stop()
         self.server.start()
-        self.figures["load"].append(own_cpu_s(self.server) - empty_s)
+        self.figures["whole start"].append(own_cpu_s(self.server))
         self.client = Client(self.server.port)
+        assert self.client.call("DBSIZE") == keys
 
-    def close(self) -> None:
-        self.server.stop()
-        shutil.rmtree(self.directory)
+    @contextmanager
+    def _measured(self, measure: str) -> Iterator[None]:
+        """Until the server's child has ended."""
+        children_s, own_s = children_cpu_s(self.client), own_cpu_s(self.server)
+        yield
+        wait_until(lambda: is_childless(self.server))
+        own_s = own_cpu_s(self.server) - own_s
+        self.figures[measure].append(own_s + children_cpu_s(self.client) - children_s)
 
 
-def measure(kind: str, elements: int, rounds: int) -> dict[str, tuple[float, float]]:
-    """The medians of Shoal and its peer."""
-    benches = list[Bench]()
-    try:
-        for name in ("shoal", "peer"):
-            benches.append(Bench(name, kind, elements))
+def measure(kind: str, elements: int, rounds: int) -> Iterator[dict[str, float]]:
+    """For each measure the medians by server."""
+    servers = lineup().items()
+    with ExitStack() as stack:
+        benches = [Bench(stack.enter_context(running(name, run + OPTIONS))) for name, run in servers]
+        fill([bench.client for bench in benches], DATA[kind](elements))
         for _ in range(rounds):
-            for step in (Bench.save, Bench.save_in_background, Bench.synchronise, Bench.copy, Bench.load):
+            for step in (Bench.save, Bench.synchronise, Bench.load, Bench.restart):
                 for bench in benches:
                     step(bench)
-        ours, theirs = (bench.figures for bench in benches)
-        return {each: (statistics.median(ours[each]), statistics.median(theirs[each])) for each in MEASURES}
-    finally:
-        for bench in benches:
-            bench.close()
+    for each in MEASURES:
+        yield {bench.server.name: statistics.median(bench.figures[each]) for bench in benches}
+
+
+def cell(seconds: dict[str, float]) -> str:
+    peer = best_peer(seconds)
+    ours, theirs = seconds["shoal"], seconds[peer]
+    return f"{ours * 1000:.0f} / {theirs * 1000:.0f} {peer[0].upper()} ({ours / theirs:.2f})"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--elements", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", default=",".join(DATA))
+    parser.add_argument("--only", default=",".join(DATA), help="of: " + ", ".join(DATA))
     chosen = parser.parse_args()
-    print(f"CPU seconds of Shoal / {peer_version()}, and their ratio")
+    print(f"CPU ms of Shoal / the quicker of {' and '.join(list(lineup())[1:])}, by its initial (ratio)")
     print("| | " + " | ".join(MEASURES) + " |")
     print("|---" * (len(MEASURES) + 1) + "|")
     for kind in chosen.only.split(","):
-        medians = measure(kind, chosen.elements, chosen.rounds)
-        cells = [
-            f"{ours:.2f} / {theirs:.2f} ({ours / (theirs or 1):.2f})" for ours, theirs in medians.values()
-        ]
+        cells = map(cell, measure(kind, chosen.elements, chosen.rounds))
         print("| " + " | ".join((kind, *cells)) + " |", flush=True)
 
 

@@ -1,38 +1,45 @@
-"""Atomic slot migrations under load: how long a write is held up, and whether anything is lost.
+"""Atomic slot migration under load: its time and a client's longest wait, beside the peers (lineup.py).
+
+    python tests/bench/migration.py [--migrations 6] [--slots 2000] [--keys 24000] [--hashes 25]
+                                    [--fields 10000]
 
 Two nodes pass a range of slots to each other, again and again, while one process writes to these slots as
 fast as it can (INCR in pipelines) and another one at a time, noting how long each write takes. In the end
 each counter must be what was acknowledged: nothing lost, nothing done twice.
 
-    python tests/bench/migration.py [--migrations 100] [--slots 500] [--keys 20000] [--json]
+Printed are medians of the migrations: the time until the target owns the slots, the CPU time of both nodes
+and their children meanwhile (the writes are in it), and the longest wait until the next one begins. On a busy
+machine a node's CPU time during a wait says more than the wait.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
-import os
 import socket
-import subprocess
+import statistics
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import count, islice
 from multiprocessing import Process, Queue, Value
+from operator import sub
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import hiredis
+from dumps import children_cpu_s, own_cpu_s, running, wait_until
+from lineup import best_peer, lineup
+from snapshots import Client, Server
 
-ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT))
+sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from gossip.slots import key_slot  # noqa: E402
+from gossip.slots import key_slot
 
 COUNTERS = 50
 PIPELINE = 100
-DEADLINE_S = 60.0
+REST_S = 0.3
+"""Between two migrations: the source deletes the keys meanwhile."""
 
 
 class Connection:
@@ -99,190 +106,146 @@ def saturate(ports: list[int], keys: list[bytes], stop: Any, out: Any) -> None:
     out.put(("saturating", rounds, done, client.errors, []))
 
 
-def probe(ports: list[int], key: bytes, stop: Any, out: Any) -> None:
-    """A process: one write at a time, and how long each took."""
-    client = Redirected(ports)
+def probe(servers: list[Server], key: bytes, stop: Any, out: Any) -> None:
+    """A process: one write at a time; of each its start, its time, and a node's CPU time in it."""
+    client = Redirected([server.port for server in servers])
     done = 0
-    times: list[float] = []
+    times: list[tuple[float, float, float]] = []
     while not stop.value:
-        start_s = time.monotonic()
+        before_s, start_s = list(map(own_cpu_s, servers)), time.monotonic()
         done += client.increment([key])
-        times.append((time.monotonic() - start_s) * 1000)
+        took_s = time.monotonic() - start_s
+        times.append((start_s, took_s, max(map(sub, map(own_cpu_s, servers), before_s))))
         time.sleep(0.0005)
     out.put(("probing", done, done, client.errors, times))
 
 
 @contextmanager
-def two_nodes(base_port: int) -> Iterator[list[int]]:
+def two_nodes(name: str, command: list[str]) -> Iterator[list[Server]]:
     """A cluster of two primaries with half of the slots each."""
-    ports = [base_port, base_port + 1]
-    with tempfile.TemporaryDirectory() as directory:
-        processes = []
-        for port in ports:
-            home = Path(directory, str(port))
-            home.mkdir()
-            command = [
-                sys.executable, "-m", "node", "--port", str(port), "--bind", "127.0.0.1", "--dir", str(home),
-                "--cluster-enabled", "yes", "--loglevel", "warning",
-            ]  # fmt: skip
-            environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-            processes.append(subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL))
-        try:
-            nodes = [_connect(port) for port in ports]
-            for number, node in enumerate(nodes):
-                node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
-                node.call("CLUSTER", "ADDSLOTSRANGE", number * 8192, number * 8192 + 8191)
-            nodes[0].call("CLUSTER", "MEET", "127.0.0.1", ports[1])
-            _wait(lambda: all(b"cluster_state:ok" in node.call("CLUSTER", "INFO") for node in nodes))
-            yield ports
-        finally:
-            for process in processes:
-                process.kill()
-                process.wait()
+    options = ["--cluster-enabled", "yes", "--repl-diskless-sync-delay", "0"]
+    with ExitStack() as stack:
+        servers = [stack.enter_context(running(name, command + options)) for _ in range(2)]
+        nodes = [Connection(server.port) for server in servers]
+        for number, node in enumerate(nodes):
+            node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
+            node.call("CLUSTER", "ADDSLOTSRANGE", number * 8192, number * 8192 + 8191)
+        nodes[0].call("CLUSTER", "MEET", "127.0.0.1", servers[1].port)
+        wait_until(lambda: all(b"cluster_state:ok" in node.call("CLUSTER", "INFO") for node in nodes))
+        yield servers
 
 
-def _connect(port: int) -> Connection:
-    end_s = time.monotonic() + DEADLINE_S
-    while True:
-        try:
-            return Connection(port)
-        except ConnectionRefusedError:
-            if time.monotonic() > end_s:
-                raise
-            time.sleep(0.05)
+def keys_in(slots: int, prefix: bytes, wanted: int) -> list[bytes]:
+    """Of slots 0 to `slots`-1."""
+    keys = (b"%b:%d" % (prefix, number) for number in count())
+    return list(islice((key for key in keys if key_slot(key) < slots), wanted))
 
 
-def _wait(condition: Callable[[], bool]) -> None:
-    end_s = time.monotonic() + DEADLINE_S
-    while not condition():
-        if time.monotonic() > end_s:
-            raise TimeoutError
-        time.sleep(0.005)
+def fill(node: Connection, options: argparse.Namespace) -> None:
+    keys = keys_in(options.slots, b"key", options.keys)
+    for at in range(0, len(keys), PIPELINE):
+        node.pipeline([(b"SET", key, b"x" * 32) for key in keys[at : at + PIPELINE]])
+    fields = [word for number in range(options.fields) for word in (f"field:{number}", f"value:{number}")]
+    for key in keys_in(options.slots, b"hash", options.hashes):
+        node.call("HSET", key, *fields)
 
 
-def _job(node: Connection) -> dict[str, Any]:
-    job = node.call("CLUSTER", "GETSLOTMIGRATIONS")[0]
-    return {job[at].decode(): job[at + 1] for at in range(0, len(job), 2)}
+class Migration(NamedTuple):
+    """Its times are monotonic."""
+
+    start_s: float
+    took_s: float
+    cpu_s: float
 
 
-def _keys_of(slots: int, count: int) -> list[bytes]:
-    keys: list[bytes] = []
-    number = 0
-    while len(keys) < count:
-        number += 1
-        key = b"key:%d" % number
-        if key_slot(key) < slots:
-            keys.append(key)
-    return keys
+def migrate(source: Server, target: Server, slots: int, probed: bytes) -> Migration:
+    """Until the source sends clients to the target, and that serves them."""
+    giver, taker = Connection(source.port), Connection(target.port)
+    clients = [Client(source.port), Client(target.port)]
+
+    def cpu_s() -> float:
+        return own_cpu_s(source) + own_cpu_s(target) + sum(map(children_cpu_s, clients))
+
+    def is_served(node: Connection) -> bool:
+        return not isinstance(node.pipeline([(b"EXISTS", probed)])[0], hiredis.ReplyError)
+
+    before_s, start_s = cpu_s(), time.monotonic()
+    if source.name.startswith("redis"):
+        taker.call("CLUSTER", "MIGRATION", "IMPORT", 0, slots - 1)
+    else:
+        giver.call(
+            "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, slots - 1, "NODE", taker.call("CLUSTER", "MYID")
+        )
+    wait_until(lambda: not is_served(giver) and is_served(taker))
+    took_s = time.monotonic() - start_s
+    done = Migration(start_s, took_s, cpu_s() - before_s)
+    time.sleep(REST_S)
+    wait_until(lambda: giver.call("DBSIZE") == 0)
+    return done
 
 
-def migrate_back_and_forth(ports: list[int], slots: int, count: int) -> dict[str, Any]:
-    """`count` migrations of slots 0 to `slots`-1; figures of them."""
-    nodes = [Connection(port) for port in ports]
-    ids = [node.call("CLUSTER", "MYID") for node in nodes]
-    failures, pauses, tries, times = [], [], [], []
-    for number in range(count):
-        source, target = nodes[number % 2], ids[1 - number % 2]
-        start_s = time.monotonic()
-        source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, slots - 1, "NODE", target)
-        _wait(lambda source=source: _job(source)["state"] in (b"success", b"failed"))  # type: ignore[misc]
-        job = _job(source)
-        times.append(time.monotonic() - start_s)
-        if job["state"] != b"success":
-            failures.append(job["message"].decode())
-            break
-        pauses.append(job["pause_ms"])
-        tries.append(job["pauses"])
-        time.sleep(0.02)
-    return {
-        "migrations": len(times), "failures": failures, "longest_pause_ms": max(pauses, default=0),
-        "median_pause_ms": sorted(pauses)[len(pauses) // 2] if pauses else 0,
-        "most_pauses": max(tries, default=0),
-        "median_s": round(sorted(times)[len(times) // 2], 3), "longest_s": round(max(times), 3),
-    }  # fmt: skip
-
-
-def run(migrations: int, slots: int, keys: int, base_port: int) -> dict[str, Any]:
-    """All of it; the result says what was measured."""
-    with two_nodes(base_port) as ports:
-        node = Connection(ports[0])
-        filling = _keys_of(slots, keys)
-        for at in range(0, len(filling), PIPELINE):
-            node.pipeline([(b"SET", key, b"x" * 32) for key in filling[at : at + PIPELINE]])
-        counters = [b"count:%b" % key for key in _counters(slots)]
+def measure(name: str, command: list[str], options: argparse.Namespace) -> dict[str, float]:
+    with two_nodes(name, command) as servers:
+        ports = [server.port for server in servers]
+        fill(Connection(ports[0]), options)
+        *counters, probed = keys_in(options.slots, b"count", COUNTERS)
+        busy = [counters[each % len(counters)] for each in range(PIPELINE)]
         stop, out = Value("b", 0), Queue()
-        busy = [counters[each % (COUNTERS - 1)] for each in range(PIPELINE)]
         writers = [
-            Process(target=saturate, args=(ports, busy, stop, out)),
-            Process(target=probe, args=(ports, counters[-1], stop, out)),
+            Process(target=saturate, args=(ports, busy, stop, out), daemon=True),
+            Process(target=probe, args=(servers, probed, stop, out), daemon=True),
         ]
         for writer in writers:
             writer.start()
-        time.sleep(0.3)
-        start_s = time.monotonic()
-        figures = migrate_back_and_forth(ports, slots, migrations)
-        took_s = time.monotonic() - start_s
+        time.sleep(REST_S)
+        done = [
+            migrate(servers[number % 2], servers[1 - number % 2], options.slots, probed)
+            for number in range(options.migrations)
+        ]
         stop.value = 1
         reports = {kind: rest for kind, *rest in (out.get() for _ in writers)}
         for writer in writers:
             writer.join()
-        figures |= _verify(ports, counters, busy, reports)
-        figures["writes_per_s"] = round(reports["saturating"][1] / took_s)
-    return figures
-
-
-def _counters(slots: int) -> list[bytes]:
-    found, number = [], 0
-    while len(found) < COUNTERS:
-        number += 1
-        if key_slot(b"count:%d" % number) < slots:
-            found.append(b"%d" % number)
-    return found
-
-
-def _verify(
-    ports: list[int], counters: list[bytes], busy: list[bytes], reports: dict[str, list[Any]]
-) -> dict[str, Any]:
-    rounds, _, errors, _ = reports["saturating"]
-    expected = dict.fromkeys(counters, 0)
-    for key in busy:
-        expected[key] += rounds
-    expected[counters[-1]] += reports["probing"][0]
-    wrong = {}
-    nodes = {port: Connection(port) for port in ports}
-    for key, count in expected.items():
-        for node in nodes.values():
-            reply = node.pipeline([(b"GET", key)])[0]
-            if not isinstance(reply, hiredis.ReplyError) and int(reply or 0) != count:
-                wrong[key.decode()] = (count, int(reply or 0))
-    times = sorted(reports["probing"][3])
+        rounds, writes, errors, _ = reports["saturating"]
+        probes, _, probe_errors, waits = reports["probing"]
+        expected = {key: rounds * busy.count(key) for key in counters} | {probed: probes}
+        owner = Connection(ports[options.migrations % 2])
+        wrong = [key for key, number in expected.items() if int(owner.call("GET", key)) != number]
+        if errors or probe_errors or wrong:
+            raise SystemExit(f"bench: {name}: errors {(errors + probe_errors)[:3]}, wrong counters {wrong}")
+    during = [
+        [wait for wait in waits if each.start_s - wait[1] <= wait[0] < each.start_s + each.took_s + REST_S]
+        for each in done
+    ]
+    longest_s = [max(took_s for _, took_s, _ in some) for some in during]
+    busiest_s = [max(cpu_s for _, _, cpu_s in some) for some in during]
     return {
-        "errors": len(errors) + len(reports["probing"][2]),
-        "first_errors": (errors + reports["probing"][2])[:3],
-        "wrong_counters": wrong,
-        "writes_probed": len(times),
-        "longest_write_ms": round(times[-1], 1),
-        "p99_write_ms": round(times[int(len(times) * 0.99)], 1),
-        "median_write_ms": round(times[len(times) // 2], 2),
+        "time, ms": statistics.median(each.took_s for each in done) * 1000,
+        "CPU, ms": statistics.median(each.cpu_s for each in done) * 1000,
+        "longest wait, ms": statistics.median(longest_s) * 1000,
+        "longest wait of all migrations, ms": max(longest_s) * 1000,
+        "most CPU time of a node in one wait, ms": statistics.median(busiest_s) * 1000,
+        "µs a write": (waits[-1][0] - waits[0][0]) / writes * 1e6,
     }
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--migrations", type=int, default=100)
-    parser.add_argument("--slots", type=int, default=500)
-    parser.add_argument("--keys", type=int, default=20_000)
-    parser.add_argument("--base-port", type=int, default=19_600)
-    parser.add_argument("--json", action="store_true")
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--migrations", type=int, default=6)
+    parser.add_argument("--slots", type=int, default=2_000)
+    parser.add_argument("--keys", type=int, default=24_000)
+    parser.add_argument("--hashes", type=int, default=25)
+    parser.add_argument("--fields", type=int, default=10_000)
     options = parser.parse_args()
-    figures = run(options.migrations, options.slots, options.keys, options.base_port)
-    if options.json:
-        print(json.dumps(figures))
-    else:
-        for name, value in figures.items():
-            print(f"{name:18} {value}")
-    failed = figures["failures"] or figures["errors"] or figures["wrong_counters"]
-    sys.exit(1 if failed else 0)
+    figures = {name: measure(name, command, options) for name, command in lineup().items()}
+    print("| | " + " | ".join(figures) + " | ratio to the quicker |")
+    print("|---" * (len(figures) + 2) + "|")
+    for row in figures["shoal"]:
+        by_server = {name: each[row] for name, each in figures.items()}
+        ratio = by_server["shoal"] / by_server[best_peer(by_server)]
+        print(
+            "| " + " | ".join([row, *(f"{each:.1f}" for each in by_server.values()), f"{ratio:.2f}"]) + " |"
+        )
 
 
 if __name__ == "__main__":

@@ -1,13 +1,12 @@
-"""How long 2,000 slots take to move, as a ratio to `redis-cli --cluster reshard` on redis-server nodes.
+"""How long `ctl cluster reshard` takes to move 2,000 slots, as a ratio to the quicker peer (lineup.py).
 
-    python tests/bench/reshard.py [--keys 200000] [--hashes 50] [--fields 10000] [--slots 2000]
-                                  [--clients 0] [--json]
+    python tests/bench/reshard.py [--keys 200000] [--hashes 50] [--fields 10000] [--slots 2000] [--clients 0]
 
-In one run, on three primaries each: redis-server nodes with redis-cli, the same with ctl, Shoal nodes with
-ctl by atomic migration, and by MIGRATE. Each cluster holds the same keys; after each move every key is read
-and compared. With --clients so many redis-py clients read and write all over meanwhile: their errors and
-their longest wait are reported (and the times are longer for it). CPU seconds are those of the nodes and of
-the tool together: on a machine that does other things they say more than the clock.
+In one run, on three primaries of each server: by atomic migration, and by MIGRATE. Each cluster holds the
+same keys; after each move every key is read and compared. With --clients so many redis-py clients read and
+write all over meanwhile: their errors and their longest wait are reported (and the times are longer for it).
+CPU seconds are those of the nodes with their children and of ctl together: on a machine that does other
+things they say more than the clock.
 """
 
 from __future__ import annotations
@@ -21,12 +20,13 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import hiredis
+from lineup import best_peer, peers
 from redis.cluster import RedisCluster
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,6 +36,7 @@ from gossip.slots import key_slot  # noqa: E402
 
 CTL = str(Path(sys.executable).with_name("ctl"))
 AT_ONCE = 500
+WAYS = {"atomic": [], "MIGRATE": ["--no-atomic"]}
 
 
 @dataclass
@@ -55,14 +56,10 @@ class Load:
 
 @dataclass
 class Report:
-    name: str
     seconds: float
-    ratio: float = 0.0
-    cpu_seconds: float = 0.0
-    client_errors: list[str] = field(default_factory=list)
-    client_operations: int = 0
-    longest_wait_ms: float = 0.0
-    outcome: str = ""
+    cpu_seconds: float
+    client_errors: list[str]
+    longest_wait_ms: float
 
 
 class Cluster:
@@ -92,7 +89,7 @@ class Cluster:
         ticks = 0
         for node in record["nodes"]:
             fields = Path(f"/proc/{node['process']['pid']}/stat").read_text().rpartition(")")[2].split()
-            ticks += int(fields[11]) + int(fields[12])
+            ticks += sum(map(int, fields[11:15]))
         return ticks / os.sysconf("SC_CLK_TCK")
 
     def owners(self) -> dict[int, int]:
@@ -149,7 +146,6 @@ class Clients:
 
     def __init__(self, port: int, count: int) -> None:
         self.errors: list[str] = []
-        self.operations = 0
         self.longest_s = 0.0
         self._ended = threading.Event()
         self._threads = [threading.Thread(target=self._run, args=(port, n)) for n in range(count)]
@@ -171,7 +167,6 @@ class Clients:
             except Exception as error:  # noqa: BLE001  every error that a client sees is what is counted
                 self.errors.append(repr(error))
             self.longest_s = max(self.longest_s, time.perf_counter() - started)
-            self.operations += 2
         for turn in range(5000):
             client.delete(f"client:{number}:{turn}")
         client.close()
@@ -182,41 +177,18 @@ class Clients:
             thread.join()
 
 
-def by_redis_cli(cluster: Cluster, slots: int) -> str:
-    ids = {node["address"]: node["id"] for node in cluster._nodes()}
-    target, *sources = [ids[f"127.0.0.1:{port}"] for port in cluster.ports]
-    words = ["--cluster-from", ",".join(sources), "--cluster-to", target, "--cluster-slots", str(slots)]
-    done = subprocess.run(
-        ["redis-cli", "--cluster", "reshard", f"127.0.0.1:{cluster.ports[0]}", *words, "--cluster-yes"],
-        capture_output=True,
-        text=True,
-    )
-    if done.returncode or "[ERR]" in done.stdout:
-        raise SystemExit(f"bench: redis-cli failed: {done.stdout[-500:]}")
-    return ""
-
-
-def by_ctl(cluster: Cluster, slots: int, *options: str) -> str:
-    target = str(cluster.ports[0])
-    return cluster.ctl("reshard", "--from", "all", "--to", target, "--slots", str(slots), "--yes", *options)
-
-
-def measured(
-    name: str, cluster: Cluster, load: Load, clients: int, move: Callable[[], str], back: bool
-) -> Report:
-    """One move, timed, with every key compared after it; `back` evens the cluster out again."""
-    workers = Clients(cluster.ports[1], clients)
+def measured(cluster: Cluster, load: Load, options: argparse.Namespace, way: list[str]) -> Report:
+    """One move, timed, with every key compared after it. The cluster is evened out again."""
+    workers = Clients(cluster.ports[1], options.clients)
+    order = ["--from", "all", "--to", str(cluster.ports[0]), "--slots", str(options.slots), "--yes"]
     started, nodes, tools = time.perf_counter(), cluster.cpu_seconds(), _tools_cpu_seconds()
-    outcome = move()
+    cluster.ctl("reshard", *order, *way)
     seconds = time.perf_counter() - started
     cpu_seconds = cluster.cpu_seconds() - nodes + _tools_cpu_seconds() - tools
     workers.stop()
     cluster.verify(load)
-    if back:
-        cluster.ctl("rebalance", "--yes", "--threshold", "0")
-    first = outcome.splitlines()[0] if outcome else ""
-    longest_ms = workers.longest_s * 1000
-    return Report(name, seconds, 0.0, cpu_seconds, workers.errors, workers.operations, longest_ms, first)
+    cluster.ctl("rebalance", "--yes", "--threshold", "0")
+    return Report(seconds, cpu_seconds, workers.errors, workers.longest_s * 1000)
 
 
 def _tools_cpu_seconds() -> float:
@@ -231,42 +203,26 @@ def main() -> None:
     parser.add_argument("--fields", type=int, default=10_000)
     parser.add_argument("--slots", type=int, default=2_000)
     parser.add_argument("--clients", type=int, default=0)
-    parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    load, slots, clients = Load(options.keys, options.hashes, options.fields), options.slots, options.clients
-    reports: list[Report] = []
-    with tempfile.TemporaryDirectory() as directory:
-        for server in ("redis-server", None):
-            cluster = Cluster(f"{directory}/{server or 'shoal'}", server)
+    load = Load(options.keys, options.hashes, options.fields)
+    reports: dict[str, dict[str, Report]] = {way: {} for way in WAYS}
+    for name, server in {"shoal": None, **peers()}.items():
+        with tempfile.TemporaryDirectory() as directory:
+            cluster = Cluster(f"{directory}/cluster", server)
             try:
                 cluster.fill(load)
-                if server:
-                    moves = {
-                        "redis-server, redis-cli": lambda c=cluster: by_redis_cli(c, slots),
-                        "redis-server, ctl": lambda c=cluster: by_ctl(c, slots),
-                    }
-                else:
-                    moves = {
-                        "Shoal, ctl, atomic": lambda c=cluster: by_ctl(c, slots),
-                        "Shoal, ctl, MIGRATE": lambda c=cluster: by_ctl(c, slots, "--no-atomic"),
-                    }
-                for number, (name, move) in enumerate(moves.items()):
-                    reports.append(measured(name, cluster, load, clients, move, back=number == 0))
+                for way, words in WAYS.items():
+                    reports[way][name] = measured(cluster, load, options, words)
             finally:
                 cluster.destroy()
-    for report in reports:
-        report.ratio = round(report.seconds / reports[0].seconds, 2)
-    if options.json:
-        print(json.dumps([asdict(report) for report in reports], indent=1))
-        return
-    for report in reports:
-        seen = (
-            f"  {report.client_operations} operations, {len(report.client_errors)} errors" if clients else ""
-        )
-        waited = f", longest {report.longest_wait_ms:.0f} ms" if clients else ""
-        timed = f"{report.seconds:7.2f} s  ratio {report.ratio:.2f}  CPU {report.cpu_seconds:.2f} s"
-        print(f"{report.name:<26}{timed}{seen}{waited}")
-        print(f"    {report.outcome}" if report.outcome else "", end="\n" if report.outcome else "")
+    for way, by_server in reports.items():
+        best = by_server[best_peer({name: report.seconds for name, report in by_server.items()})]
+        for name, report in by_server.items():
+            line = f"{way:<8}{name:<14}{report.seconds:6.2f} s ({report.seconds / best.seconds:.2f})"
+            line += f"  CPU {report.cpu_seconds:.2f} s ({report.cpu_seconds / best.cpu_seconds:.2f})"
+            if options.clients:
+                line += f"  {len(report.client_errors)} errors, longest wait {report.longest_wait_ms:.0f} ms"
+            print(line)
 
 
 if __name__ == "__main__":

@@ -31,6 +31,7 @@ from pathlib import Path
 
 import hiredis
 import peer
+from lineup import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 DEADLINE_S = 120.0
@@ -75,17 +76,16 @@ class Client:
 
 
 class Server:
-    def __init__(self, name: str, directory: str) -> None:
-        self.name, self.directory = name, directory
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = int(probe.getsockname()[1])
+    def __init__(self, name: str, directory: str, command: list[str] | None = None) -> None:
+        self.name, self.directory, self.command = name, directory, command or COMMANDS[name]
+        self.port = free_port()
+        self.log = Path(directory, "log")
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> float:
         """Seconds that loading took, as the log tells."""
-        command = [*COMMANDS[self.name], "--port", str(self.port), "--save", "", "--appendonly", "no"]
-        log = Path(self.directory, "log")
+        command = [*self.command, "--bind", "127.0.0.1", "--port", str(self.port), "--save", ""]
+        log = self.log
         with log.open("wb") as output:
             self.process = subprocess.Popen(
                 [*command, "--dir", self.directory], stdout=output, stderr=output, cwd=ROOT,
