@@ -6,12 +6,16 @@ cdef extern from *:
 
 cdef enum:
     STEP_BYTES = 8
+    FINE_STEP_BYTES = 4  # of blocks from STEP_BYTES to FINE_BYTES_MAX
+    FINE_BYTES_MAX = 64
     PAGE_BYTES = 16384
     BLOCK_BYTES_MAX = 512  # longer ones are the C library's
 
 
 cdef inline size_t block_bytes(size_t size) noexcept nogil:
     """The memory that a block of this size takes."""
+    if STEP_BYTES < size <= FINE_BYTES_MAX:
+        return (size + FINE_STEP_BYTES - 1) & ~<size_t> (FINE_STEP_BYTES - 1)
     if size > BLOCK_BYTES_MAX:
         return (size + 15) & ~<size_t> 15
     return (size + STEP_BYTES - 1) & ~<size_t> (STEP_BYTES - 1)

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Memory for records, in steps of 8 bytes.
+"""Memory for records, in steps of 8 bytes, the shortest in steps of 4. A block whose size is a multiple of 8 is aligned to 8.
 
 Most records are short: 24 bytes hold a name and a value of ten letters each. Allocators that serve everybody round up to 16, and
 the C library keeps a book beside each piece. A record knows its own size, so whoever gives its block back says how long it is,
@@ -17,6 +17,7 @@ import os
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport fprintf, stderr
 from libc.stdlib cimport abort, free, malloc, realloc
+from libc.string cimport memcpy
 
 
 cdef extern from "<sys/mman.h>" nogil:
@@ -30,7 +31,7 @@ cdef extern from "<sys/mman.h>" nogil:
 cdef enum:
     REGION_PAGES = 64
     SYSTEM_PAGE_BYTES = 4096
-    SIZES = 65  # BLOCK_BYTES_MAX // STEP_BYTES, and 0
+    SIZES = 129  # BLOCK_BYTES_MAX // FINE_STEP_BYTES, and 0
     RESERVE_BYTES = 16 << 20
 
 
@@ -107,12 +108,12 @@ cdef char* take_block(size_t size) noexcept nogil:
     size = block_bytes(size)
     if size > _longest:
         return <char*> allocate(size)
-    page = _roomy[size // STEP_BYTES]
+    page = _roomy[size // FINE_STEP_BYTES]
     if page == NULL:
         page = _new_page(size)
     block = page.given_back
     if block != NULL:
-        page.given_back = (<char**> block)[0]
+        memcpy(&page.given_back, block, sizeof(char*))
     else:
         block = <char*> page + page.fresh
         page.fresh += <uint32_t> size
@@ -134,7 +135,7 @@ cdef void give_block(char* block, size_t size) noexcept nogil:
         return
     _used_bytes -= size
     was_full = _is_full(page, size)
-    (<char**> block)[0] = page.given_back
+    memcpy(block, &page.given_back, sizeof(char*))
     page.given_back = block
     page.count -= 1
     if was_full:
@@ -153,11 +154,11 @@ cdef void give_pages(char* start, size_t size) noexcept nogil:
 
 
 cdef void _link(Page* page, size_t size) noexcept nogil:
-    cdef Page* first = _roomy[size // STEP_BYTES]
+    cdef Page* first = _roomy[size // FINE_STEP_BYTES]
     page.next, page.before = first, NULL
     if first != NULL:
         first.before = page
-    _roomy[size // STEP_BYTES] = page
+    _roomy[size // FINE_STEP_BYTES] = page
 
 
 cdef void _unlink(Page* page, size_t size) noexcept nogil:
@@ -166,7 +167,7 @@ cdef void _unlink(Page* page, size_t size) noexcept nogil:
     if page.before != NULL:
         page.before.next = page.next
     else:
-        _roomy[size // STEP_BYTES] = page.next
+        _roomy[size // FINE_STEP_BYTES] = page.next
 
 
 cdef Page* _new_page(size_t size) noexcept nogil:
