@@ -29,8 +29,6 @@ def _drop(call: Call, database: Database, slot: int, event: bytes, disposal: Dis
     if partition is None:
         return []
     keys = list(partition)
-    for key in keys:
-        database.forget_lifted(key)
     call.changes.log += [(EventClass.GENERIC, event, key, database.index) for key in keys]
     if disposal is not None:
         disposal.take([partition])

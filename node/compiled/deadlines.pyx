@@ -1,14 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Deadlines of keys: which key expires when, and which are over.
+"""Deadlines that stand in no record: when to look at a hash whose fields expire. Those of keys are in key_deadlines.pyx.
 
-Expiry is lazy and active. Lazy: a key is looked at when a command touches it. Active: the cron asks `due` for the keys whose
-time is over and removes them, a bounded number at a time; nothing ever visits keys whose time has not come.
+The cron asks `due` for the keys whose time has come, a bounded number at a time.
 
-A table of records says when each key expires. A heap orders these times, each with the hash of its key: 16 bytes, by which
+A table of records says when each key is due. A heap orders these times, each with the hash of its key: 16 bytes, by which
 the record is found. A deadline that is moved or taken back leaves its entry in the heap until its time comes, when no
 record agrees with it any more; when such entries are the most, the heap is made anew.
-
-Source: https://redis.io/commands/expire/, "How Redis expires keys".
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE

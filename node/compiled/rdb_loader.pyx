@@ -12,6 +12,7 @@ from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from node.compiled.deadlines cimport Deadlines
+from node.compiled.key_deadlines cimport KeyDeadlines
 from node.compiled.listpacks cimport Text
 from node.compiled.rdb cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.compiled.slots cimport Slots, table_at
@@ -87,7 +88,8 @@ def adopt_keys(
     cdef Input at
     cdef Slots slots = database.slots
     cdef PyObject* partition
-    cdef Deadlines deadlines = database.deadlines, field_deadlines = database.field_deadlines
+    cdef KeyDeadlines deadlines = database.deadlines
+    cdef Deadlines field_deadlines = database.field_deadlines
     cdef Py_ssize_t longest = database.longest, before
     cdef Table table
     cdef Loaded value
@@ -126,7 +128,7 @@ def adopt_keys(
             is_there = True
             break
         if told.deadline_ms:
-            deadlines.put(key.start, key.size, hashed, told.deadline_ms)
+            deadlines.add(slot, hashed, told.deadline_ms)
         if value.due_ms:
             field_deadlines.put(key.start, key.size, hashed, value.due_ms)
         done = at.at

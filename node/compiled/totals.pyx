@@ -5,35 +5,8 @@ from libc.stdint cimport int64_t
 
 from node.compiled.clock cimport time_of_day, timespec
 from node.compiled.deadlines cimport Deadlines
+from node.compiled.key_deadlines cimport KeyDeadlines, Sample
 from node.engine.keyspace cimport Keyspace
-from node.engine.records cimport integer_of
-from node.engine.table cimport following
-
-
-cdef enum:
-    SAMPLES = 100
-
-
-cdef struct Sample:  # of the deadlines in a database
-    int looked_at
-    int over  # have passed
-    int64_t mean_left_ms  # until they pass
-
-
-cdef Sample _sample(Deadlines deadlines, int64_t now_ms) noexcept:
-    cdef size_t index = 0, place = 0
-    cdef int64_t left_ms = 0, ms
-    cdef Sample found
-    cdef char* record = following(&deadlines.at.data, &index, &place) if deadlines.at.data.count else NULL
-    found.looked_at = found.over = 0
-    while record != NULL and found.looked_at < SAMPLES:
-        ms = integer_of(record) - now_ms
-        found.looked_at += 1
-        found.over += ms <= 0
-        left_ms += max(0, ms)
-        record = following(&deadlines.at.data, &index, &place)
-    found.mean_left_ms = left_ms // max(1, found.looked_at)
-    return found
 
 
 cdef int64_t _now_ms() noexcept:
@@ -65,7 +38,7 @@ cdef class Totals:
             self.expired_keys += <int64_t> (<object> each).expired_total
             self.expired_fields += <int64_t> (<object> each).expired_fields_total
             if each.count:
-                sample = _sample(each.deadlines, now_ms)
+                sample = (<KeyDeadlines> each.deadlines).sample(now_ms)
                 looked_at += sample.looked_at
                 over += sample.over
                 sample = _sample(each.field_deadlines, now_ms)
@@ -79,14 +52,15 @@ cdef class Totals:
         cdef int64_t now_ms = _now_ms(), left_ms
         cdef list fields = []
         cdef Keyspace each
-        cdef Deadlines deadlines, of_fields
+        cdef KeyDeadlines deadlines
+        cdef Deadlines of_fields
         for each in self._databases:
             if each.count:
                 deadlines, of_fields = each.deadlines, each.field_deadlines
-                left_ms = _sample(deadlines, now_ms).mean_left_ms
+                left_ms = deadlines.sample(now_ms).mean_left_ms
                 hashes = of_fields.at.data.count  # that have fields which expire
                 fields.append((
                     f"db{each.index}",
-                    f"keys={each.count},expires={deadlines.at.data.count},avg_ttl={left_ms},subexpiry={hashes}",
+                    f"keys={each.count},expires={deadlines.count},avg_ttl={left_ms},subexpiry={hashes}",
                 ))
         return fields

@@ -73,8 +73,8 @@ cdef class Pool:
     ):
         """Removes up to `most` keys from their slots, until so much memory is free; returns them and what that was.
 
-        Each comes with the number of its database. `databases` are the slots of all; keys are drawn from those whose numbers
-        are in `drawn`, with the keys of their longest slot.
+        Each comes with the number of its database, and whether it had a deadline. `databases` are the slots of all; keys are drawn
+        from those whose numbers are in `drawn`, with the keys of their longest slot.
         """
         cdef list gone = []
         cdef Py_ssize_t freed = 0, number, longest
@@ -102,6 +102,7 @@ cdef class Pool:
         if record == NULL or self._volatile and not record[0] & TIMED:
             return None
         key = PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
+        was_timed = record[0] & TIMED != 0
         take(&table.data, key_of(record), key_bytes(record), best.hashed)
         freed[0] += record_bytes(record)
         if is_big(record):
@@ -111,7 +112,7 @@ cdef class Pool:
         because(before)
         if not table.data.count:
             slots.put(<int> best.slot, None)
-        return best.database, key
+        return best.database, key, was_timed
 
     cdef int _draw(self, Py_ssize_t number, Slots slots, Py_ssize_t longest, Py_ssize_t count) except -1:
         """Offers about `count` random keys, each as likely; fewer where many tries do not find them.

@@ -15,7 +15,8 @@ from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memmove, strcmp, strlen
 
-from node.compiled.deadlines cimport put_deadline, take_deadline
+from node.compiled.deadlines cimport take_deadline
+from node.compiled.key_deadlines cimport add_key_deadline, drop_key_deadline
 from node.compiled.slots cimport table_at
 from node.compiled.table cimport Table as Partition
 from node.engine.buffer cimport append, clear, close, reserve as reserve_in
@@ -177,12 +178,12 @@ cdef class Request:
 
     cdef void set_deadline(self, Key* key, int64_t deadline_ms) noexcept nogil:
         """Gives a key that is there a deadline; 0 takes it away."""
+        if key.record[0] & TIMED:
+            drop_key_deadline(self.db.deadlines, key.slot)
         key.record = timed_record(key.record, deadline_ms)
         put_back(key.entry, key.record)
         if deadline_ms:
-            put_deadline(self.db.deadlines, key.name, key.size, key.hashed, deadline_ms)
-        else:
-            take_deadline(self.db.deadlines, key.name, key.size, key.hashed)
+            add_key_deadline(self.db.deadlines, key.slot, key.hashed, deadline_ms)
 
     cdef bint is_over(self, int64_t deadline_ms) noexcept nogil:
         """Whether a key that gets this deadline now is to be removed instead; never so on a replica."""
@@ -194,7 +195,7 @@ cdef class Request:
     cdef void _forget(self, Key* key) noexcept nogil:
         """What is kept of a key beside its record."""
         if key.record[0] & TIMED:
-            take_deadline(self.db.deadlines, key.name, key.size, key.hashed)
+            drop_key_deadline(self.db.deadlines, key.slot)
         if key.record[0] & KIND >= VALUE and part_due_ms(key.record):
             take_deadline(self.db.field_deadlines, key.name, key.size, key.hashed)
 

@@ -21,6 +21,7 @@ from typing import Any
 
 from gossip.slots import SLOT_COUNT, TAG_START, SlotSet, key_slot
 from node.compiled.deadlines import Deadlines
+from node.compiled.key_deadlines import KeyDeadlines
 from node.compiled.slots import Slots
 from node.compiled.table import Table
 from node.compiled.use_clock import UseClock
@@ -76,7 +77,7 @@ class Database(Keyspace):
     def __init__(self, index: int, changes: Changes, policy: Policy) -> None:
         self.index = index
         self.slots = Slots()
-        self.deadlines = Deadlines()
+        self.deadlines = KeyDeadlines(self.slots)
         self.field_deadlines = Deadlines()
         self.limits = DEFAULT  # up to where collections are compact; kept up to date by node.app
         self.count = 0
@@ -94,16 +95,12 @@ class Database(Keyspace):
 
     def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The value a client reads, None when there is none; counts a hit or a miss."""
-        partition = self.slots[slot]
-        if partition is not None:
-            value = partition.get(key)
-            if value is not None:
-                at = self.deadlines.at
-                if not at or key not in at or at[key] > now_ms or not self.expire_found(key, slot):
-                    self.hits += 1
-                    return value
-        self.misses += 1
-        return None
+        value = self.peek(key, slot, now_ms)
+        if value is None:
+            self.misses += 1
+        else:
+            self.hits += 1
+        return value
 
     def peek(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The value for a command that will write or only inspect: like `read`, without counting."""
@@ -111,15 +108,14 @@ class Database(Keyspace):
         if partition is None:
             return None
         value = partition.get(key)
-        if value is not None:
-            at = self.deadlines.at
-            if at and key in at and at[key] <= now_ms and self.expire_found(key, slot):
-                return None
+        at_ms = self.deadlines.get(key)
+        if at_ms is not None and at_ms <= now_ms and self.expire_found(key, slot):
+            return None
         return value
 
     def deadline(self, key: bytes) -> int | None:
         """When `key` expires, Unix milliseconds; None when it does not."""
-        at_ms: int | None = self.deadlines.at.get(key)
+        at_ms: int | None = self.deadlines.get(key)
         return at_ms
 
     def is_over(self, deadline_ms: int, now_ms: int) -> bool:
@@ -150,13 +146,14 @@ class Database(Keyspace):
         """Stores a value and clears the key's deadline, as SET does."""
         partition = self.partition(slot)
         before = len(partition)
+        if key in self.deadlines:
+            self.deadlines.forget_one(slot)
         partition[key] = value
         if len(partition) != before:
             self.count += 1
             if before == self.longest:
                 self.outgrown(slot)
-        elif self.deadlines.at or self.field_deadlines.at:
-            self.deadlines.discard(key)
+        elif self.field_deadlines.at:
             self.field_deadlines.discard(key)
 
     def adopt(self, key: bytes, slot: int, value: Value, deadline_ms: int | None) -> None:
@@ -169,7 +166,7 @@ class Database(Keyspace):
 
     def adopt_strings(self, keys: list[bytes], values: list[bytes | int]) -> int:
         """Stores values without deadlines under keys that are not there; returns how many of them were."""
-        slots = self.slots
+        slots, deadlines = self.slots, self.deadlines
         longest = self.longest
         there = 0
         for key, value, crc in zip(keys, values, map(crc_hqx, keys, repeat(0)), strict=False):
@@ -180,6 +177,8 @@ class Database(Keyspace):
                 partition[key] = value
                 continue
             before = len(partition)
+            if deadlines and key in deadlines:
+                deadlines.forget_one(slot)
             partition[key] = value
             if len(partition) == before:
                 there += 1
@@ -203,24 +202,26 @@ class Database(Keyspace):
         partition = self.slots[slot]
         if partition is None:
             return None
+        was_timed = key in self.deadlines
         value = partition.pop(key, None)
         if value is not None:
-            self.forget_removed(key)
+            self.forget_removed(key, was_timed)
         return value
 
     def free(self, key: bytes, slot: int, reason: int) -> bool:
         """The same for a value that nobody wants: see node.engine.disposal. False when there was none."""
         partition = self.slots[slot]
+        was_timed = key in self.deadlines
         if partition is None or not partition.free(key, reason):
             return False
-        self.forget_removed(key)
+        self.forget_removed(key, was_timed)
         return True
 
-    def forget_removed(self, key: bytes) -> None:
+    def forget_removed(self, key: bytes, was_timed: bool) -> None:
         """To be called for each key that was taken out of its partition directly."""
         self.count -= 1
-        if self.deadlines.at:
-            self.deadlines.discard(key)
+        if was_timed:
+            self.deadlines.forget_one(key_slot(key))
         if self.field_deadlines.at:
             self.field_deadlines.discard(key)
 
@@ -231,11 +232,8 @@ class Database(Keyspace):
             self._big_slots.discard(slot)
 
     def set_deadline(self, key: bytes, deadline_ms: int) -> None:
-        """The key must exist. Its record knows the deadline too, so that commands need not ask for it."""
+        """The key must exist."""
         self.deadlines.set(key, deadline_ms)
-        partition = self.slots[key_slot(key)]
-        if partition is not None:
-            partition.set_deadline(key, deadline_ms)
 
     # Notes of use
 
@@ -292,7 +290,7 @@ class Database(Keyspace):
         """Removes all keys; returns their partitions, for `Disposal` to free."""
         partitions = list(self.partitions())
         self.slots.clear()
-        self.deadlines = Deadlines()
+        self.deadlines = KeyDeadlines(self.slots)
         self.field_deadlines = Deadlines()
         self.count = 0
         self.longest = _LONGEST_FIRST
@@ -300,22 +298,18 @@ class Database(Keyspace):
         return partitions
 
     def lift_slot(self, slot: int) -> Partition | None:
-        """Takes a slot's keys out at once, out of sight; `forget_lifted` is to follow for each of them."""
+        """Takes a slot's keys out at once, out of sight."""
         partition = self.slots[slot]
         if not partition:
             return None
         self.slots[slot] = None
         self._big_slots.discard(slot)
         self.count -= len(partition)
+        self.deadlines.forget_slot(slot)
         if self.field_deadlines.at:
             for key in partition:
                 self.field_deadlines.discard(key)
         return partition
-
-    def forget_lifted(self, key: bytes) -> None:
-        """What is known of a key beside its value."""
-        if self.deadlines.at:
-            self.deadlines.discard(key)
 
     def absorb(self, other: Database) -> None:
         """Moves all of another database in here, whose slots are empty here: at once, however many keys."""
@@ -329,7 +323,8 @@ class Database(Keyspace):
         self.longest = max(self.longest, other.longest)
         self.deadlines.absorb(other.deadlines)
         self.field_deadlines.absorb(other.field_deadlines)
-        other.slots, other.count = Slots(), 0
+        other.slots.clear()
+        other.count = 0
 
     def swap_contents(self, other: Database) -> None:
         """SWAPDB: the two keep their numbers and counters and exchange all else."""
@@ -428,11 +423,9 @@ class Database(Keyspace):
     def expire_due(self, now_ms: int, limit: int) -> int:
         """Removes up to `limit` keys whose time is over; returns how many."""
         removed = 0
-        for key in self.deadlines.due(now_ms):
+        while removed < limit and (key := self.deadlines.first_due(now_ms)) is not None:
             self.expire_found(key, key_slot(key))
             removed += 1
-            if removed == limit:
-                break
         return removed
 
     def expire_due_fields(self, now_ms: int, limit: int) -> int:
@@ -459,8 +452,6 @@ class Database(Keyspace):
             partition.check()
             assert slot in self._big_slots or len(partition) <= self.longest <= PARTITION_KEYS
         assert total == self.count
-        for key in self.deadlines.at:
-            assert key in (self.slots[key_slot(key)] or ())
         self.deadlines.check()
         for key, due_ms in self.field_deadlines.at.items():
             held = self.slots[key_slot(key)]

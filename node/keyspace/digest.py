@@ -20,9 +20,8 @@ def dataset_digest(databases: Iterable[Database]) -> bytes:
         if not database.count:
             continue
         digest = mixed(digest, database.index.to_bytes(4, "big"))
-        at = database.deadlines.at
         for partition in database.partitions():
             for key, value in partition.items():
-                one = value_digest(value, expires=key in at, start=mixed(ABSENT, key))
+                one = value_digest(value, expires=key in database.deadlines, start=mixed(ABSENT, key))
                 digest = xored(digest, one)
     return digest

@@ -88,7 +88,7 @@ class Victims:
         """
         drawn, others = [], []
         for database in self._databases:
-            if not (database.deadlines.at if choice.volatile else database.count):
+            if not (database.deadlines if choice.volatile else database.count):
                 continue
             if database.is_even and not database.is_sparse and (not choice.volatile or _is_dense(database)):
                 drawn.append((database.index, database.longest))
@@ -105,10 +105,9 @@ class Victims:
                 self._records.offer(database.index, slot, database.slots[slot], key, now_ms)
         slots = [database.slots for database in self._databases]
         gone, freed_bytes = self._records.evict(slots, drawn, samples, now_ms, wanted_bytes, most)
-        removed = [(self._databases[index], key) for index, key in gone]
-        for database, key in removed:
-            database.forget_removed(key)
-        return removed, freed_bytes
+        for index, key, was_timed in gone:
+            self._databases[index].forget_removed(key, was_timed)
+        return [(self._databases[index], key) for index, key, _ in gone], freed_bytes
 
     def next(self, choice: Choice, samples: int, rank: Rank) -> Victim | None:
         """The key to evict now, which exists; None when the policy allows none."""
@@ -141,7 +140,7 @@ class Victims:
             while pool:
                 _, index, key = pool.pop()
                 database = self._databases[index]
-                if _is_there(database, key) and (not volatile or key in database.deadlines.at):
+                if _is_there(database, key) and (not volatile or key in database.deadlines):
                     return database, key
         return None
 
@@ -157,7 +156,7 @@ class Victims:
 
     def _draw(self, database: Database, volatile: bool, count: int) -> list[bytes]:
         """About `count` random keys that exist, some perhaps twice; none only when there are none."""
-        deadlines = database.deadlines.at
+        deadlines = database.deadlines
         if not (deadlines if volatile else database.count):
             return []
         if database.is_sparse:
@@ -173,7 +172,7 @@ class Victims:
         return self._from_batch(database, volatile, count)
 
     def _from_batch(self, database: Database, volatile: bool, count: int) -> list[bytes]:
-        deadlines = database.deadlines.at
+        deadlines = database.deadlines
         batch = self._batches.setdefault(database.index, [])
         keys: list[bytes] = []
         for _ in range(2):
@@ -191,12 +190,12 @@ class Victims:
 
 def _is_dense(database: Database) -> bool:
     """Whether so many keys have a deadline that they are found among all."""
-    return len(database.deadlines.at) * _DENSE >= database.count
+    return len(database.deadlines) * _DENSE >= database.count
 
 
 def _nearness(database: Database, key: bytes) -> int:
     """The rank by volatile-ttl: the sooner a key ends, the higher."""
-    at_ms: int = database.deadlines.at[key]
+    at_ms: int = database.deadlines.get(key)
     return -at_ms
 
 

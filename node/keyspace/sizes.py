@@ -9,7 +9,6 @@ from __future__ import annotations
 import sys
 
 from gossip.slots import key_slot
-from node.compiled.deadlines import Deadlines
 from node.compiled.slot_stats import tables_bytes
 from node.compiled.table import Table
 from node.keyspace.database import Database, Value
@@ -42,6 +41,5 @@ def table_bytes(database: Database) -> int:
 
 def deadlines_bytes(database: Database) -> int:
     """What is kept of deadlines."""
-    deadlines: Deadlines = database.deadlines
-    a_record = deadlines.at.record_bytes(next(iter(deadlines.at), b""))
-    return deadlines.at.table_bytes() + deadlines.index_bytes() + len(deadlines) * a_record
+    size: int = database.deadlines.memory_bytes()
+    return size

@@ -179,7 +179,7 @@ class Snapshots:
 def _keys(
     database: Database, writer: RdbWriter, usage: Usage | None, wrote: Callable[[int], None]
 ) -> Iterator[bytes]:
-    expire_count = len(database.deadlines.at)
+    expire_count = len(database.deadlines)
     yield writer.select(database.index, key_count=database.count, expire_count=expire_count)
     done = 0
     for partition in database.partitions():

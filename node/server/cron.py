@@ -151,7 +151,7 @@ class Cron:
 
 def _expire_some(database: Database, now_ms: int) -> bool:
     """Removes a batch; False when nothing was due."""
-    found = bool(database.deadlines.at and database.expire_due(now_ms, EXPIRE_BATCH))
+    found = bool(database.deadlines and database.expire_due(now_ms, EXPIRE_BATCH))
     if database.field_deadlines.at and database.expire_due_fields(now_ms, EXPIRE_BATCH):
         found = True
     return found

@@ -1,9 +1,8 @@
 """Keys of slots that other nodes own now: out of sight at once, deleted little by little.
 
 The slot's tables are lifted out of the databases, so no command finds its keys and none is counted. What is
-left to do costs some time a key: forgetting its deadline, letting go of its value, telling replicas and the
-AOF. A slot that is to come back before that is done is finished first (`finish`): a deadline of before
-would be taken for the new key's, and a DEL told late would delete it.
+left to do costs some time a key: letting go of its value, telling replicas and the AOF. A slot that is to
+come back before that is done is finished first (`finish`): a DEL told late would delete the new key.
 """
 
 from __future__ import annotations
@@ -35,18 +34,17 @@ class SlotCleanup:
 
     def take(self, slots: Iterable[int]) -> int:
         """Lifts slots out; how many keys they have."""
+        slots = list(slots)
         taken = 0
-        filled = [database for database in self._databases if database.count]
-        for slot in slots:
-            lifted = [
-                (database, partition)
-                for database in filled
-                if (partition := database.lift_slot(slot)) is not None
-            ]
-            if lifted:
-                self.finish((slot,))
-                self._slots[slot] = lifted
-                taken += _count(lifted)
+        lifted: dict[int, Lifted] = {}
+        for database in self._databases:
+            before = database.count
+            for slot in slots if before else ():
+                if (partition := database.lift_slot(slot)) is not None:
+                    lifted.setdefault(slot, []).append((database, partition))
+            taken += before - database.count
+        self.finish(lifted.keys() & self._slots.keys())
+        self._slots |= lifted
         self.count += taken
         if taken:
             self.wanted.set()
@@ -70,10 +68,6 @@ class SlotCleanup:
 
     def abandon(self) -> None:
         """The node makes no stream any more: what is left goes in silence."""
-        for lifted in self._slots.values():
-            for database, partition in lifted:
-                for key in partition:
-                    database.forget_lifted(key)
         self.drop()
 
     def work(self, slice_s: float) -> bool:
@@ -92,7 +86,6 @@ class SlotCleanup:
         batch = keys[-DELETE_BATCH:]
         del keys[-DELETE_BATCH:]
         for key in batch:
-            database.forget_lifted(key)
             partition.pop(key, None)
         if batch:
             self._propagate(database.index, [b"DEL", *batch])

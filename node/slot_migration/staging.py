@@ -1,9 +1,9 @@
 """Imported keys before the hand-over: in databases of their own that no client sees.
 
 SCAN, DBSIZE, RANDOMKEY and the rest look into the node's databases, so what is staged beside them needs no
-hiding; and when an import fails, or the process ends, there is nothing to be picked out of other data. At
-the hand-over the slots' tables move over as they are (`Database.absorb`): its time depends on the slots and
-the deadlines among the keys (some 50 ns each), not on the keys.
+hiding; and when an import fails, or the process ends, there is nothing to be picked out of other data. At the
+hand-over the slots' tables move over as they are (`Database.absorb`): its time depends on the slots, not on
+the keys.
 
 The source's commands run here as a primary's do on a replica: no key's time is over but by the source's word.
 """

@@ -7,11 +7,10 @@ not seen.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.compiled.deadlines cimport Deadlines
 from node.engine.command cimport whole
 from node.engine.records cimport TIMED, big_value, is_big, record_bytes
 from node.engine.request cimport Key, Request
-from node.engine.table cimport Table, bucket_of, find, record_at
+from node.engine.table cimport Table, bucket_of
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import READONLY, RO, compiled
@@ -23,21 +22,12 @@ cdef extern from "malloc.h" nogil:
 cdef enum:
     SAMPLES_USUAL = 5
     BLOCK_BYTES = 8  # what the allocator adds to a block
-    DUE_BYTES = 24  # of a deadline's place in time, its spare places included
+    DUE_BYTES = 10  # of a deadline's place in time, its spare places included
 
 
 cdef size_t _place_bytes(const Table* table, uint64_t hashed) noexcept nogil:
     """What a key takes of the table itself, with its share of the spare places."""
     return (malloc_usable_size(bucket_of(table, hashed)) + BLOCK_BYTES) // max(bucket_of(table, hashed).count, 1)
-
-
-cdef size_t _deadline_bytes(Request request, const Key* key) noexcept nogil:
-    cdef const Table* table
-    cdef const uint64_t* entry
-    with gil:
-        table = &(<Deadlines> request.db.deadlines).at.data
-    entry = find(table, key.name, key.size, key.hashed)
-    return 0 if entry == NULL else _place_bytes(table, key.hashed) + record_bytes(record_at(entry)) + DUE_BYTES
 
 
 cdef int usage(Request request) noexcept nogil:
@@ -58,7 +48,7 @@ cdef int usage(Request request) noexcept nogil:
     if is_big(key.record):
         total += big_value(key.record).type.bytes(big_value(key.record), samples)
     if key.record[0] & TIMED:
-        total += _deadline_bytes(request, &key)
+        total += DUE_BYTES
     return request.reply_integer(total)
 
 

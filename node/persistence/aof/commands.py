@@ -55,7 +55,7 @@ def data_set_commands(
         if not database.count:
             continue
         yield _encode((b"SELECT", b"%d" % database.index))
-        deadlines = database.deadlines.at
+        deadlines = database.deadlines
         for partition in database.partitions():
             for piece, keys in slot_commands(partition, deadlines, reader):
                 yield piece

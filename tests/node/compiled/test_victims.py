@@ -63,7 +63,7 @@ def test_the_next_to_end_go_and_none_without_a_deadline(node):
         database.set_deadline(name, node.clock.now_ms + 10_000 + place)
     gone = [order.index(name) for _, name in evict(node, "volatile-ttl", len(order) // 10)]
     assert sum(place < len(order) // 2 for place in gone) > 0.97 * len(gone)
-    assert len(database.deadlines.at) == len(order) - len(gone)
+    assert len(database.deadlines) == len(order) - len(gone)
 
 
 def test_by_chance_each_is_as_likely(node):

@@ -100,8 +100,6 @@ def test_lifting_a_slot_out_is_silent_and_leaves_the_others(database, changes):
     lifted = database.lift_slot(SLOT)
     assert sorted(lifted) == [b"{tag}a", b"{tag}b"]
     assert database.lift_slot(SLOT) is None
-    for name in lifted:
-        database.forget_lifted(name)
     assert (database.count, database.slot_count(SLOT), changes.log) == (1, 0, [])
     database.check()
 

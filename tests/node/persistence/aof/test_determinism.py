@@ -84,7 +84,7 @@ def contents(node: Node) -> dict[tuple[int, bytes], Any]:
     for database in node.databases:
         for partition in filter(None, database.slots):
             for key, value in partition.items():
-                found[database.index, key] = (_plain(value), database.deadlines.at.get(key))
+                found[database.index, key] = (_plain(value), database.deadlines.get(key))
     return found
 
 

@@ -228,7 +228,7 @@ async def test_commands_run_as_the_primarys(
     node = make_node(appendonly=True, appendfilename="a")
     await load_data(node)
     assert node.databases[3].count == 2, "a key whose time is over is there for the PERSIST that follows"
-    assert not node.databases[3].deadlines.at
+    assert not node.databases[3].deadlines
     assert node.changes.total == 0
 
 
