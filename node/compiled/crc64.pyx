@@ -2,14 +2,32 @@
 """The checksum of RDB files and DUMP payloads (`node.rdb.crc64`), eight bytes at a time.
 
 A table says what a byte does to the checksum that has one to eight bytes to go; as the sum is linear, eight look-ups
-together say it of eight bytes.
+together say it of eight bytes. Long data are first folded into 64 bytes (`node/engine/files/folding.h`).
 """
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport uint64_t
 
+
+cdef extern from "../engine/files/folding.h" nogil:
+    enum:
+        FOLDED_BYTES "SHOAL_FOLDED_BYTES"
+    bint can_fold "shoal_can_fold"()
+    void fold "shoal_fold"(const unsigned char* data, size_t blocks, uint64_t crc, const uint64_t* powers, unsigned char* folded)
+
 cdef uint64_t _POLYNOMIAL = 0x95AC9329AC4BC9B5  # Jones', its bits reflected
 cdef uint64_t[8][256] _TABLES
+cdef uint64_t[2] _POWERS
+cdef bint _folds = can_fold()
+
+
+cdef uint64_t _power(int exponent) noexcept:
+    """The remainder of a power of x."""
+    cdef uint64_t power = <uint64_t> 1 << 63
+    cdef int _
+    for _ in range(exponent):
+        power = power >> 1 ^ (_POLYNOMIAL if power & 1 else 0)
+    return power
 
 
 def _fill():
@@ -24,6 +42,7 @@ def _fill():
         for byte in range(256):
             crc = _TABLES[row - 1][byte]
             _TABLES[row][byte] = crc >> 8 ^ _TABLES[0][crc & 255]
+    _POWERS[0], _POWERS[1] = _power(8 * FOLDED_BYTES + 63), _power(8 * FOLDED_BYTES - 1)
 
 
 _fill()
@@ -31,6 +50,11 @@ _fill()
 
 cdef uint64_t sum_of(const unsigned char* data, size_t size, uint64_t crc) noexcept nogil:
     cdef const unsigned char* end = data + size
+    cdef unsigned char[64] folded
+    if _folds and size >= 2 * FOLDED_BYTES:
+        fold(data, size // FOLDED_BYTES, crc, _POWERS, folded)
+        crc = sum_of(folded, FOLDED_BYTES, 0)
+        data = end - size % FOLDED_BYTES
     while end - data >= 8:
         crc = (
             _TABLES[7][(crc ^ data[0]) & 255]

@@ -1,61 +1,79 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """LZF, the compression of strings in RDB: see `node.rdb.lzf`, which also has the texts of all errors.
 
-Where a sequence of three bytes was seen last is kept in a hash table that serves all strings: each entry names the
-run of the compressor that it belongs to, so that nothing need be cleared for a short string.
+Where a sequence of three bytes was seen last is kept in a hash table that serves all strings. Positions count on from string to
+string, so that nothing need be cleared for a short one.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memcpy
+
+
+cdef extern from *:
+    int trailing_zeros "__builtin_ctzll"(unsigned long long number) nogil
+
 
 cdef enum:
     LITERALS_MAX = 32
     DISTANCE_MAX = 8192
+    COPY_MIN = 3
     COPY_MAX = 264
     GAIN_MIN = 4
-    SEGMENT = 32768  # positions after which the table is begun anew
     PATIENCE_BITS = 4  # positions without a match before the stride grows by one
-    PLACES_BITS = 16  # twice a segment's positions
-    POSITION_BITS = 15
-    WINDOW_BITS = 24
-    RUN_SHIFT = 39  # an entry is run, window and position in its segment
-    RUN_MAX = (1 << 25) - 1
+    PATIENCE_MAX = 1024  # then the stride is 1 again
+    PLACES_BITS = 14
     STRIDE = 16  # bytes that are copied as quickly as one
 
 cdef uint64_t[1 << PLACES_BITS] _seen
-cdef uint64_t _run = 0
+cdef uint64_t _passed = DISTANCE_MAX + 1  # the position at which the next string begins: out of reach of all before
 
 
-cdef uint64_t _next_run() noexcept nogil:
-    global _run
-    if _run == RUN_MAX:
-        memset(_seen, 0, sizeof(_seen))
-        _run = 0
-    _run += 1
-    return _run
+cdef inline uint32_t _three(const unsigned char* at) noexcept nogil:
+    """A fourth is read."""
+    cdef uint32_t word
+    memcpy(&word, at, 4)
+    return word & 0xFFFFFF
 
 
 cdef inline size_t _common_length(const unsigned char* first, const unsigned char* second, size_t most) noexcept nogil:
-    cdef size_t size = 3
+    cdef size_t size = COPY_MIN
+    cdef uint64_t one, other
+    while size + 8 <= most:
+        memcpy(&one, first + size, 8)
+        memcpy(&other, second + size, 8)
+        if one != other:
+            return size + (trailing_zeros(one ^ other) >> 3)
+        size += 8
     while size < most and first[size] == second[size]:
         size += 1
     return size
 
 
-cdef unsigned char* _put_literals(unsigned char* out, const unsigned char* data, size_t size) noexcept nogil:
+cdef inline void _copy(unsigned char* out, const unsigned char* source, size_t count, size_t readable, size_t room) noexcept nogil:
+    """Copies `count` bytes, and perhaps more where so many may be read, and written over."""
+    if count <= STRIDE <= readable and STRIDE <= room:
+        memcpy(out, source, STRIDE)
+    else:
+        memcpy(out, source, count)
+
+
+cdef inline unsigned char* _put_literals(
+    unsigned char* out, const unsigned char* limit, const unsigned char* data, size_t size, size_t readable
+) noexcept nogil:
     cdef size_t part
     while size:
         part = min(size, <size_t> LITERALS_MAX)
         out[0] = <unsigned char> (part - 1)
-        memcpy(out + 1, data, part)
+        _copy(out + 1, data, part, readable, limit - out)
         out += part + 1
         data += part
         size -= part
+        readable -= part
     return out
 
 
-cdef unsigned char* _put_copy(unsigned char* out, size_t distance, size_t size) noexcept nogil:
+cdef inline unsigned char* _put_copy(unsigned char* out, size_t distance, size_t size) noexcept nogil:
     distance -= 1
     size -= 2
     if size < 7:
@@ -79,53 +97,34 @@ cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noe
     """
     cdef unsigned char* start = out
     cdef unsigned char* limit
-    cdef size_t at = 0, literals = 0, end, segment, segment_end, patience, found, copied, place
-    cdef uint64_t run, window, entry
-    cdef int bits = 5
+    cdef size_t at = 0, literals = 0, patience = 1 << PATIENCE_BITS, distance, copied, place
+    cdef uint64_t base = _passed
+    cdef uint32_t word
+    global _passed
     if size < MIN_LENGTH:
         return 0
+    _passed += size + DISTANCE_MAX
     limit = out + size - GAIN_MIN
-    end = size - 2  # of the positions at which three bytes begin
-    while bits < PLACES_BITS and <size_t> 1 << bits < 2 * end:
-        bits += 1
-    while at < end:
-        run = _next_run()
-        segment = at
-        segment_end = min(at + SEGMENT, end)
+    while at + COPY_MIN < size:
+        word = _three(data + at)
+        place = <uint32_t> (word * <uint32_t> 2654435761) >> (32 - PLACES_BITS)
+        distance = base + at - _seen[place]
+        _seen[place] = base + at
+        if distance > DISTANCE_MAX or _three(data + at - distance) != word:
+            at += patience >> PATIENCE_BITS
+            patience = patience + 1 if patience < PATIENCE_MAX else 1 << PATIENCE_BITS
+            continue
+        copied = _common_length(data + at - distance, data + at, min(<size_t> COPY_MAX, size - at))
+        if out + _literals_bytes(at - literals) + (2 if copied < 9 else 3) > limit:
+            return 0
+        out = _put_literals(out, limit, data + literals, at - literals, size - literals)
+        out = _put_copy(out, distance, copied)
+        at += copied
+        literals = at
         patience = 1 << PATIENCE_BITS
-        while at < segment_end:
-            window = <uint64_t> data[at] << 16 | <uint64_t> data[at + 1] << 8 | data[at + 2]
-            entry = run << WINDOW_BITS | window
-            place = <uint32_t> (<uint32_t> window * <uint32_t> 2654435761) >> (32 - bits)
-            while _seen[place] >> RUN_SHIFT == run and _seen[place] >> POSITION_BITS != entry:
-                place = (place + 1) & ((<size_t> 1 << bits) - 1)
-            found = segment + (_seen[place] & (SEGMENT - 1))
-            copied = 0
-            if _seen[place] >> POSITION_BITS == entry and at - found <= DISTANCE_MAX:
-                copied = _common_length(data + found, data + at, min(<size_t> COPY_MAX, size - at))
-            _seen[place] = entry << POSITION_BITS | (at - segment)
-            if not copied:
-                at += patience >> PATIENCE_BITS
-                patience += 1
-                continue
-            if out + _literals_bytes(at - literals) + (2 if copied < 9 else 3) > limit:
-                return 0
-            out = _put_literals(out, data + literals, at - literals)
-            out = _put_copy(out, at - found, copied)
-            at += copied
-            literals = at
-            patience = 1 << PATIENCE_BITS
     if out + _literals_bytes(size - literals) > limit:
         return 0
-    return _put_literals(out, data + literals, size - literals) - start
-
-
-cdef inline void _copy(unsigned char* out, const unsigned char* source, size_t count, size_t readable, size_t room) noexcept nogil:
-    """Copies `count` bytes, and perhaps more where so many may be read, and written over."""
-    if count <= STRIDE <= readable and STRIDE <= room:
-        memcpy(out, source, STRIDE)
-    else:
-        memcpy(out, source, count)
+    return _put_literals(out, limit, data + literals, size - literals, size - literals) - start
 
 
 cdef bint unpack(const unsigned char* data, size_t size, unsigned char* out, size_t length) noexcept nogil:

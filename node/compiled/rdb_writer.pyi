@@ -1,13 +1,14 @@
 from collections.abc import Callable
 
-from node.compiled.table import Table
+from node.compiled.slots import Slots
 
 class TableWriter:
     goes_on: bool
+    keys: int
 
     def __init__(
         self,
-        table: Table,
+        slots: Slots,
         compresses: bool,
         reader: int,
         usage: Callable[[int], tuple[int | None, int | None]] | None,

@@ -9,13 +9,16 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint64_t
 
 from node.compiled.rdb cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
+from node.compiled.slots cimport SLOTS, Slots, table_at
 from node.compiled.table cimport Table
-from node.engine.buffer cimport Buffer, clear, reserve
-from node.engine.files.value cimport close_saving, save_value
+from node.engine.buffer cimport Buffer, append, clear, reserve
+from node.engine.files.value cimport STRING_CODE, close_saving, save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.records cimport (
     KIND, PACKED, TIMED, big_value, deadline_of, is_big, key_bytes, key_of, note_of, record_bytes,
 )
+from node.engine.strings.big cimport big_string, is_big_string
+from node.engine.table cimport Table as Records
 from node.engine.table cimport Bucket, prefetch, record_at
 from node.engine.values cimport Saving
 
@@ -23,7 +26,9 @@ from node.engine.values cimport Saving
 cdef enum:
     AHEAD = 16  # places of a bucket whose keys are fetched from memory together
     LINE_BYTES = 64
+    STEP_BYTES = 16384
     FETCHED_LINES = 4  # of a small collection
+    LONG_BYTES = 1 << 20  # a longer string is not compressed, and is written in steps
 
 
 cdef inline void _put_byte(Buffer* out, int byte) noexcept nogil:
@@ -43,9 +48,26 @@ cdef int _put_usage(Buffer* out, const char* record, usage) except -1:
     return 0
 
 
+cdef inline bint _is_long_string(const char* record) noexcept nogil:
+    return is_big(record) and is_big_string(record) and big_string(record).size > LONG_BYTES
+
+
+cdef void _put_more(Saving* to, const char* record) noexcept nogil:
+    """The next step of a value."""
+    cdef size_t size
+    if not _is_long_string(record):
+        save_value(record, to)
+        return
+    size = min(big_string(record).size - to.place, <size_t> STEP_BYTES)
+    append(&to.out, big_string(record).start + to.place, size)
+    to.place += size
+    to.goes_on = to.place < big_string(record).size
+
+
 cdef int _put_key(Saving* to, const char* record, usage) except -1:
     """All before the value, and the first step of that. Its type's code stands before the key, and is known behind it."""
     cdef size_t code_at
+    cdef int code = STRING_CODE
     if record[0] & TIMED:
         _put_byte(&to.out, OP_EXPIRE_MS)
         write_time(&to.out, deadline_of(record))
@@ -54,7 +76,11 @@ cdef int _put_key(Saving* to, const char* record, usage) except -1:
     code_at = to.out.size
     _put_byte(&to.out, 0)
     write_string(&to.out, key_of(record), key_bytes(record), to.compresses)
-    code = save_value(record, to)
+    if _is_long_string(record):
+        write_length(&to.out, big_string(record).size)
+        to.place, to.goes_on = 0, True
+    else:
+        code = save_value(record, to)
     to.out.start[code_at] = <char> code
     return 0
 
@@ -76,22 +102,29 @@ cdef void _fetch(const uint64_t* entries, size_t count) noexcept nogil:
             prefetch(big_value(record))
 
 
-cdef class TableWriter:
-    """Writes a table's keys with their values: each `step()` returns the next bytes, and `goes_on` says whether there may be more.
+cdef const Records* _records_of(Slots slots, int slot) noexcept nogil:
+    return &(<Table> table_at(slots, slot)).data
 
-    The table must not change in between. `reader` says who reads hashes whose fields have deadlines:
+
+cdef class TableWriter:
+    """Writes a database's keys with their values: each `step()` returns the next bytes, `goes_on` says whether there may be more, and
+    `keys` how many were begun in the step.
+
+    The tables must not change in between. `reader` says who reads hashes whose fields have deadlines:
     `node.rdb.primitives.FieldExpiry`. `usage` reads the notes of the keys' use.
     """
 
-    cdef Table _table
+    cdef Slots _slots
     cdef object _usage
-    cdef size_t _index, _place  # of the next key
+    cdef int _slot
+    cdef size_t _index, _place  # of the next key in that slot
     cdef const char* _record  # whose value is not whole yet, while `_saving` goes on
     cdef Saving _saving
     cdef readonly bint goes_on
+    cdef readonly size_t keys
 
-    def __init__(self, Table table not None, bint compresses, int reader, usage):
-        self._table, self._usage, self.goes_on = table, usage, True
+    def __init__(self, Slots slots not None, bint compresses, int reader, usage):
+        self._slots, self._usage, self.goes_on = slots, usage, True
         self._saving.compresses, self._saving.reader, self._saving.in_steps = compresses, reader, True
 
     def __dealloc__(self):
@@ -101,8 +134,9 @@ cdef class TableWriter:
         """Up to so many bytes, or some more."""
         cdef Saving* to = &self._saving
         clear(&to.out)
+        self.keys = 0
         while to.goes_on and to.out.size < bytes_max:
-            save_value(self._record, to)
+            _put_more(to, self._record)
         while self.goes_on and not to.goes_on and to.out.size < bytes_max:
             self._write_on(bytes_max)
         return PyBytes_FromStringAndSize(to.out.start, to.out.size)
@@ -112,10 +146,14 @@ cdef class TableWriter:
         cdef Saving* to = &self._saving
         cdef Bucket* bucket
         cdef const char* record
-        if self._index == <size_t> 1 << self._table.data.depth:
+        cdef const Records* table
+        while self._slot < SLOTS and table_at(self._slots, self._slot) == NULL:
+            self._slot += 1
+        if self._slot == SLOTS:
             self.goes_on = False
             return 0
-        bucket = self._table.data.directory[self._index]
+        table = _records_of(self._slots, self._slot)
+        bucket = table.directory[self._index]
         if self._index >> bucket.depth == 0:
             while self._place < bucket.capacity:
                 if self._place % AHEAD == 0:
@@ -125,11 +163,14 @@ cdef class TableWriter:
                 if record == NULL:
                     continue
                 _put_key(to, record, self._usage)
+                self.keys += 1
                 while to.goes_on and to.out.size < bytes_max:
-                    save_value(record, to)
+                    _put_more(to, record)
                 if to.out.size >= bytes_max:
                     self._record = record
                     return 0
         self._place = 0
         self._index += 1
+        if self._index >> table.depth:
+            self._slot, self._index = self._slot + 1, 0
         return 0

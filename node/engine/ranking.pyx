@@ -167,7 +167,11 @@ cdef int _compare(const void* one, const void* other) noexcept nogil:
 
 cdef void sort_entries(Entry* entries, Py_ssize_t count) noexcept nogil:
     """No member may be there twice."""
-    qsort(entries, count, sizeof(Entry), _compare)
+    cdef Py_ssize_t at
+    for at in range(1, count):
+        if _compare(&entries[at - 1], &entries[at]) > 0:
+            qsort(entries, count, sizeof(Entry), _compare)
+            return
 
 
 cdef bint close_chunks(Ranking* ranking) noexcept nogil:

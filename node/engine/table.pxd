@@ -75,6 +75,7 @@ cdef inline void approach_entry(const Table* table, uint64_t hashed) noexcept no
 
 
 cdef void open_table(Table* table) noexcept nogil
+cdef void expect_keys(Table* table, size_t count) noexcept nogil
 cdef void close_table(Table* table) noexcept nogil
 cdef bint close_some(Table* table, size_t* at) noexcept nogil
 cdef uint64_t* find(const Table* table, const char* key, size_t size, uint64_t hashed) noexcept nogil

@@ -27,6 +27,7 @@ cdef extern from "malloc.h" nogil:
 cdef enum:
     SPLIT_KEYS = 1024  # a bucket with more is split
     JOIN_KEYS = 512  # two that have no more together are joined
+    EXPECTED_KEYS = 900  # of buckets that get so many on average next to none is split
     FIRST_PLACES = 4
     HEAD_BYTES = 16  # of a bucket
     DEPTH_MAX = 24  # keys whose hashes share more bits than this are left together
@@ -98,6 +99,19 @@ cdef void open_table(Table* table) noexcept nogil:
     table.depth = 0
     table.places_max = FIRST_PLACES
     table.count = 0
+
+
+cdef void expect_keys(Table* table, size_t count) noexcept nogil:
+    """Gives a new table room for so many keys, so that it need not grow while they come."""
+    cdef size_t index
+    while count >> table.depth > EXPECTED_KEYS and table.depth < DEPTH_MAX:
+        table.depth += 1
+    free(table.only)
+    if table.depth:
+        table.directory = <Bucket**> allocate(sizeof(Bucket*) << table.depth)
+    table.places_max = max(_capacity_for(count >> table.depth), <uint32_t> FIRST_PLACES)
+    for index in range(<size_t> 1 << table.depth):
+        table.directory[index] = _new_bucket(table.places_max, table.depth)
 
 
 cdef void close_table(Table* table) noexcept nogil:

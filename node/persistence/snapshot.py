@@ -7,7 +7,7 @@ pipe's own buffer holds the child back.
 
 A third way was measured and left: slot by slot inside of this process, where a slot not yet written is
 written before its first change. It takes no memory for copies, and a third of the clients' throughput while
-it lasts, where the child takes a processor of its own (figures in docs/performance.md).
+it lasts, where the child takes a processor of its own.
 
 Measured (Python 3.11, two cores): 0.2 us a small key; a fork takes 4 to 8 ms at a million keys, so up to
 `INLINE_KEYS_MAX` keys stopping for the serialisation is the shorter stop. Strings for replicas are not
@@ -181,14 +181,7 @@ def _keys(
 ) -> Iterator[bytes]:
     expire_count = len(database.deadlines)
     yield writer.select(database.index, key_count=database.count, expire_count=expire_count)
-    done = 0
-    for partition in database.partitions():
-        done += len(partition)
-        for piece in writer.table(partition, usage):
-            yield piece
-            wrote(done)
-            done = 0
-    wrote(done)
+    yield from writer.tables(database.slots, usage, wrote)
 
 
 def _send(pipe: int, pieces: Iterator[bytes]) -> None:

@@ -16,7 +16,7 @@ from gossip.slots import SLOT_COUNT
 from node.base.integers import parse_integer
 from node.base.version import REDIS_VERSION
 from node.compiled.rdb_writer import TableWriter
-from node.compiled.table import Table
+from node.compiled.slots import Slots
 from node.rdb import foreign
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
@@ -258,22 +258,17 @@ class RdbWriter:
         writer.write_length(expire_count)
         return self._take()
 
-    def table(self, table: Table, usage: Usage | None = None) -> Iterator[bytes]:
-        """Many keys with their values, in bounded pieces; the last of them come with what is asked for next.
+    def tables(
+        self, slots: Slots, usage: Usage | None = None, wrote: Callable[[int], None] = lambda _keys: None
+    ) -> Iterator[bytes]:
+        """The keys of a database with their values, in bounded pieces. Nothing may change before the last.
 
-        `usage` reads the notes of their use. The table must not change before the last piece.
+        `usage` reads the notes of their use; `wrote` is told how many more keys are done.
         """
-        out = self._writer.out
-        keys = TableWriter(table, self._writer.compress, self._field_expiry.reader, usage)
-        while True:
-            piece = keys.step(max(_PIECE_BYTES - len(out), 1))
-            if out or not keys.goes_on:
-                out += piece
-                if not keys.goes_on:
-                    return
-                yield self._take()
-            else:
-                yield self._summed(piece)
+        writer = TableWriter(slots, self._writer.compress, self._field_expiry.reader, usage)
+        while writer.goes_on:
+            yield self._summed(writer.step(_PIECE_BYTES))
+            wrote(writer.keys)
 
     def end(self) -> bytes:
         """The end record and the checksum of all that was returned."""

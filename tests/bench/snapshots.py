@@ -282,9 +282,7 @@ def serve_in_process(argv: list[str]) -> int:
         for database in self._snapshots._databases:
             if database.count:
                 yield writer.select(database.index, key_count=database.count, expire_count=0)
-                for partition in database.slots:
-                    if partition:
-                        yield from writer.table(partition)
+                yield from writer.tables(database.slots)
         yield writer.end()
 
     module.Saving.save_in_background = save_in_background  # type: ignore[method-assign]

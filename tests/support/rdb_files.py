@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
-from node.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, RdbWriter
+from node.compiled.slots import Slots
+from node.compiled.table import Table
+from node.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, RdbWriter, Usage
 from node.rdb.value import STRING, Value, write_value
 
 # key, value, expire_at_ms, idle_s, freq: the first five fields of a Key.
@@ -16,6 +18,12 @@ class FileWriter(RdbWriter):
     """Writes keys one by one too, where a server writes tables."""
 
     __slots__ = ()
+
+    def table(self, table: Table, usage: Usage | None = None) -> Iterator[bytes]:
+        """As the only one of a database."""
+        slots = Slots()
+        slots[0] = table
+        return self.tables(slots, usage)
 
     def key(
         self,

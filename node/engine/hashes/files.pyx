@@ -17,17 +17,19 @@ from node.engine.buffer cimport Buffer, append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
+from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, refuse, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.hashes.value cimport (
     COUNT_BYTES, HAS_DEADLINES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_deadline, next_field,
-    open_cursor, order_deadlines, put_new_field,
+    open_cursor, order_deadlines,
 )
 from node.engine.items cimport item_bytes, write_item
 from node.engine.keyspace cimport Limits
 from node.engine.memory cimport allocate
 from node.engine.numbers cimport parse_integer
-from node.engine.records cimport VALUE, is_big
+from node.engine.records cimport STRING, VALUE, is_big, new_record
+from node.engine.table cimport expect_keys
 from node.engine.values cimport FOR_ALL, FOR_VALKEY, STEP_ELEMENTS, VALKEYS, Loaded, Saving, register_code
 
 cdef enum:
@@ -224,10 +226,13 @@ cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noex
     cdef uint64_t stop = 2 * STEP_ELEMENTS if value.in_steps and fields.form == ONE_BY_ONE else NOT_TOLD
     cdef Field field
     cdef Text name, text
+    cdef Filling filling
+    begin_filling(&filling, &hash.table)
     while fields.number < stop and _read_field(fields, data, code, value, &field, &name, &text):
-        if not put_new_field(hash, &field):
-            return refuse(data, b"a field twice")
+        fill_in(&filling, new_record(field.name, field.name_size, STRING, field.text, field.size, field.deadline_ms, NULL))
         _note_deadline(value, field.deadline_ms)
+    if not end_filling(&filling):
+        return refuse(data, b"a field twice")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if fields.form != ONE_BY_ONE else fields.count - fields.number
@@ -263,6 +268,8 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     data.at = start
     rewind(&fields)
     value.bytes.size, value.due_ms, value.draft = 0, 0, &new_hash().head
+    if fields.form == ONE_BY_ONE and not value.in_steps:
+        expect_keys(&(<BigHash*> value.draft).table, fields.count // 2)
     return _read_big(&fields, data, code, value)
 
 

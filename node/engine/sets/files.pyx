@@ -12,6 +12,7 @@ from node.engine.buffer cimport append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
+from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, refuse, refuse_empty, signed_at, unsigned_at
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace cimport Limits
@@ -20,7 +21,7 @@ from node.engine.sets.value cimport (
     BigSet, Cursor, Draft, Member, big_set, close_draft, draft_member, finish_draft, has_ints, new_set, next_member, open_cursor,
     set_length, set_type, width_of,
 )
-from node.engine.table cimport find, following, hash_of, insert
+from node.engine.table cimport expect_keys, following
 from node.engine.values cimport STEP_ELEMENTS, Loaded, Saving, register_code, release
 
 cdef enum:
@@ -147,13 +148,14 @@ cdef bint _load_small(Elements* members, Input* data, const Limits* limits, Load
 cdef bint _load_big(Elements* members, Input* data, Loaded* value) noexcept nogil:
     """Reads on, to the end or for a step."""
     cdef BigSet* set = <BigSet*> value.draft
-    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD, hashed
+    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD
+    cdef Filling filling
     cdef Text text
+    begin_filling(&filling, &set.table)
     while members.number < stop and next_element(members, data, &value.text, &text):
-        hashed = hash_of(text.start, text.size)
-        if find(&set.table, text.start, text.size, hashed) != NULL:
-            return refuse(data, b"a member twice")
-        insert(&set.table, new_record(text.start, text.size, TRUE, NULL, 0, 0, NULL), hashed)
+        fill_in(&filling, new_record(text.start, text.size, TRUE, NULL, 0, 0, NULL))
+    if not end_filling(&filling):
+        return refuse(data, b"a member twice")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if members.form != ONE_BY_ONE else members.count - members.number
@@ -184,6 +186,8 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     data.at = start
     rewind(&members)
     value.draft = &new_set().head
+    if members.form == ONE_BY_ONE and not value.in_steps:
+        expect_keys(&(<BigSet*> value.draft).table, members.count)
     return _load_big(&members, data, value)
 
 

@@ -12,22 +12,23 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from node.compiled.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
-from node.engine.buffer cimport append, reserve
+from node.engine.buffer cimport Buffer, append, reserve
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
+from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, has, refuse, skip_bytes, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.items cimport item_bytes, read_item, write_item
 from node.engine.keyspace cimport Limits
 from node.engine.numbers cimport is_whole
-from node.engine.ranking cimport Place, Ranking, entry_in, locate, move_back
+from node.engine.ranking cimport Entry, Place, Ranking, entry_in, fill, locate, move_back, sort_entries
 from node.engine.records cimport DOUBLE, is_big, key_bytes, key_of, new_record
-from node.engine.table cimport find, hash_of, insert
+from node.engine.table cimport expect_keys
 from node.engine.values cimport STEP_ELEMENTS, Loaded, Saving, register_code
 from node.engine.zsets.value cimport (
-    COUNT_BYTES, SMALL_ZSET, BigZset, Cursor, Member, big_zset, finish_zset, new_zset, next_member, open_cursor, order_all, put_score,
+    COUNT_BYTES, SMALL_ZSET, BigZset, Cursor, Member, big_zset, finish_zset, new_zset, next_member, open_cursor, put_score,
     width_for, zset_length, zset_type,
 )
 
@@ -180,24 +181,37 @@ cdef bint _read_packed(Elements* members, Input* data, int code, const Limits* l
     return True
 
 
+cdef void _rank(BigZset* zset, Buffer* read) noexcept nogil:
+    """Members come in order, as a rule the greatest first: then nothing need be sorted."""
+    cdef Entry* entries = <Entry*> read.start
+    cdef Py_ssize_t count = zset.table.count, at
+    for at in range(count // 2):
+        entries[at], entries[count - 1 - at] = entries[count - 1 - at], entries[at]
+    sort_entries(entries, count)
+    fill(&zset.ranking, entries, count)
+
+
 cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
-    """Reads on, to the end or for a step."""
+    """Reads on, to the end or for a step. `value.name` gathers an `Entry` for each member."""
     cdef BigZset* zset = <BigZset*> value.draft
-    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD, hashed
+    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD
+    cdef Filling filling
+    cdef Entry entry
     cdef Text text
-    cdef double score
+    begin_filling(&filling, &zset.table)
     while members.number < stop and next_element(members, data, &value.text, &text):
-        if not _read_score(members, data, code, value, &score):
-            return False
-        hashed = hash_of(text.start, text.size)
-        if find(&zset.table, text.start, text.size, hashed) != NULL:
-            return refuse(data, b"a member twice")
-        insert(&zset.table, new_record(text.start, text.size, DOUBLE, <const char*> &score, SCORE_BYTES, 0, NULL), hashed)
+        if not _read_score(members, data, code, value, &entry.score):
+            break
+        entry.record = new_record(text.start, text.size, DOUBLE, <const char*> &entry.score, SCORE_BYTES, 0, NULL)
+        append(&value.name, &entry, sizeof(Entry))
+        fill_in(&filling, entry.record)
+    if not end_filling(&filling):
+        return refuse(data, b"a member twice")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if members.form != ONE_BY_ONE else members.count - members.number
     if not value.left:
-        order_all(zset)
+        _rank(zset, &value.name)
         value.draft = NULL
         value.kind = finish_zset(zset, limits, &value.bytes)
     return True
@@ -223,7 +237,10 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         _skip_texts(data, members.count) if code == ZSET_TEXT else are_whole(data, members.count, 1, SCORE_BYTES)
     ):
         return False
-    value.draft = &new_zset().head
+    value.draft, value.name.size = &new_zset().head, 0
+    if form == ONE_BY_ONE and not value.in_steps:
+        expect_keys(&(<BigZset*> value.draft).table, members.count)
+        reserve(&value.name, members.count * sizeof(Entry))
     return _read_any(&members, data, code, limits, value)
 
 

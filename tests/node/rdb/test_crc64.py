@@ -28,6 +28,6 @@ def test_continues_over_pieces() -> None:
 
 def test_data_of_any_size() -> None:
     rng = random.Random(1)
-    for size in range(100):
+    for size in (*range(400), 4096, 10_001):
         data, before = rng.randbytes(size), rng.getrandbits(64)
         assert crc64(data, before) == bit_by_bit(data, before)

@@ -366,7 +366,7 @@ def test_a_table_comes_in_bounded_pieces() -> None:
     writer = FileWriter(compress=False)
     sizes = [len(piece) for piece in writer.table(Table({b"%d" % n: b"x" * 30_000 for n in range(10)}))]
     assert max(sizes) < 100_000
-    assert len(sizes) == 3
+    assert len(sizes) == 4
 
 
 def test_batches_hold_what_single_keys_do() -> None:

@@ -1,0 +1,53 @@
+"""Fills the table of a big collection that is loaded.
+
+A key's place in a big table is seldom in the processor's cache. So each record waits for some others while its place is fetched.
+"""
+
+from libc.stdint cimport uint64_t
+
+from node.engine.records cimport free_record, key_bytes, key_of
+from node.engine.table cimport Bucket, Table, bucket_of, find, hash_of, insert, place_of, prefetch
+
+cdef enum:
+    WAITING = 16
+
+
+cdef struct Filling:
+    Table* table
+    size_t given, placed  # records
+    bint has_twice  # a key came again; its second record is freed
+    char* records[WAITING]
+    uint64_t hashes[WAITING]
+
+
+cdef inline void begin_filling(Filling* filling, Table* table) noexcept nogil:
+    filling.table, filling.given, filling.placed, filling.has_twice = table, 0, 0, False
+
+
+cdef inline void _place_next(Filling* filling) noexcept nogil:
+    cdef char* record = filling.records[filling.placed % WAITING]
+    cdef uint64_t hashed = filling.hashes[filling.placed % WAITING]
+    filling.placed += 1
+    if find(filling.table, key_of(record), key_bytes(record), hashed) == NULL:
+        insert(filling.table, record, hashed)
+    else:
+        filling.has_twice = True
+        free_record(record)
+
+
+cdef inline void fill_in(Filling* filling, char* record) noexcept nogil:
+    """The record is the table's after `end_filling`."""
+    cdef uint64_t hashed = hash_of(key_of(record), key_bytes(record))
+    cdef Bucket* bucket = bucket_of(filling.table, hashed)
+    prefetch(&bucket.entries[place_of(hashed, bucket.capacity)])
+    if filling.given - filling.placed == WAITING:
+        _place_next(filling)
+    filling.records[filling.given % WAITING], filling.hashes[filling.given % WAITING] = record, hashed
+    filling.given += 1
+
+
+cdef inline bint end_filling(Filling* filling) noexcept nogil:
+    """False when a key came twice."""
+    while filling.placed < filling.given:
+        _place_next(filling)
+    return not filling.has_twice
