@@ -15,4 +15,5 @@ ctypedef bint (*Free)(void* thing, size_t* at) noexcept nogil
 
 
 cdef int because(int reason) noexcept nogil
+cdef bint may_wait(int reason) noexcept nogil
 cdef void let_go(void* thing, Free free) noexcept nogil

@@ -42,6 +42,11 @@ cdef int because(int reason) noexcept nogil:
     return before
 
 
+cdef bint may_wait(int reason) noexcept nogil:
+    """Whether what goes for this reason may be freed later."""
+    return _later[reason]
+
+
 cdef void let_go(void* thing, Free free) noexcept nogil:
     """Frees what nobody has any more: now, or what is left of it later."""
     global _queue, _pieces, _size, _room, _pending
@@ -105,6 +110,11 @@ def drop_all(list things not None):
 def free_later(int reason, *, bint later):
     """Whether what goes for this reason may wait."""
     _later[reason] = later
+
+
+def removal(int reason):
+    """The command as which a removal for this reason is propagated."""
+    return b"UNLINK" if _later[reason] else b"DEL"
 
 
 def is_idle():

@@ -2,14 +2,15 @@
 
 A handler that changes a key records it (`Call.changed`). Commands travel to replicas and into the AOF as the
 client sent them unless the handler says how they shall be told instead (`Call.rewrite`): a relative expiry
-becomes an absolute one, a random choice its outcome. A key found to have expired is told as a DEL of its own,
-before the command that found it.
+becomes an absolute one, a random choice its outcome. A key found to have expired is told as a DEL of its own
+(UNLINK with lazyfree-lazy-expire), before the command that found it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from node.engine.disposal import EXPIRED, removal
 from node.engine.events import EventClass as EventClass
 
 Change = tuple[EventClass, bytes, bytes, int]
@@ -26,6 +27,10 @@ Sink = Callable[[int, list[bytes]], None]
 
 EncodedSink = Callable[[int, bytes], None]
 """The same for commands in a row, encoded as arrays of bulk strings."""
+
+MULTI = [b"MULTI"]
+ENCODED_MULTI = b"*1\r\n$5\r\nMULTI\r\n"
+"""It is for no database: a SELECT that the transaction needs stands behind it."""
 
 
 class Changes:
@@ -71,7 +76,7 @@ class Changes:
         """A key's time was over and it has been removed: replicas are told so."""
         self.log.append((EventClass.EXPIRED, b"expired", key, db_index))
         self.expired_logged += 1
-        self.expired.append((db_index, [b"DEL", key]))
+        self.expired.append((db_index, [removal(EXPIRED), key]))
 
     def key_evicted(self, db_index: int, key: bytes, told: list[bytes] | None) -> None:
         """A key has been removed to make room; replicas are told `told`, unless that is None."""

@@ -19,6 +19,7 @@ from collections.abc import Callable
 
 from hiredis import pack_command
 
+from node.keyspace.changes import ENCODED_MULTI, MULTI
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.replication.backlog import Backlog
 from node.resp.encode import command
@@ -61,7 +62,7 @@ class Stream:
             if known is None:
                 return
             argv = known
-        if db_index != self._selected:
+        if db_index != self._selected and argv != MULTI:
             self._selected = db_index
             self.feed_bare([b"SELECT", b"%d" % db_index])
         long = len(argv) > 3 and len(argv[3]) > LONG_BYTES  # RESTORE of a big value
@@ -75,6 +76,9 @@ class Stream:
         if self.is_for_older:
             data = encoded_for_older(data)
         if db_index != self._selected:
+            if data.startswith(ENCODED_MULTI):
+                self.relay(ENCODED_MULTI)
+                data = data.removeprefix(ENCODED_MULTI)
             self._selected = db_index
             self.feed_bare([b"SELECT", b"%d" % db_index])
         self.relay(data)

@@ -9,6 +9,8 @@ Source: the pages of these commands; expire.c of Redis 7.2 for the order of chec
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport whole
+from node.engine.disposal cimport EXPIRED
+from node.engine.keys.removal cimport retell_lazy_removal
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport TIMED, deadline_of
 from node.engine.request cimport Key, Request
@@ -72,7 +74,7 @@ cdef int _expire(Request request, int64_t unit_ms, int64_t base_ms, const char* 
         return request.reply_integer(0)
     if request.is_over(deadline_ms):
         request.remove(&key)
-        request.retell_removal(&key)
+        retell_lazy_removal(request, &key, EXPIRED)
         return request.reply_integer(1)
     request.set_deadline(&key, deadline_ms)
     request.changed(&key, c"g", b"expire")

@@ -19,6 +19,7 @@ from node.compiled.crc64 cimport sum_of
 from node.compiled.deadlines cimport put_deadline
 from node.engine.buffer cimport Buffer, append, reserve
 from node.engine.command cimport whole
+from node.engine.disposal cimport REPLACED
 from node.engine.files.reading cimport Input, unsigned_at
 from node.engine.files.value cimport (
     CODE_MAX, FOOTER_BYTES, PORTABLE_VERSION, STRING_CODE, Content, append_footer, close_loaded, close_saving, code_of,
@@ -26,6 +27,7 @@ from node.engine.files.value cimport (
 )
 from node.engine.hashes.common cimport retell_deadline
 from node.engine.hashes.value cimport Cursor, Field, next_field, open_cursor
+from node.engine.keys.removal cimport retell_lazy_removal
 from node.engine.keys.value cimport adopt
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport (
@@ -218,7 +220,7 @@ cdef int restore(Request request) noexcept nogil:
             drop_content(&content)
         if is_there:
             request.remove(&key)
-            request.retell_removal(&key)
+            retell_lazy_removal(request, &key, REPLACED)
     else:
         type_before = request.type_before(&key)
         if is_there:

@@ -9,6 +9,8 @@ Source: the page of INCREX; redis-server 8.8 for the order of checks, and what r
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport whole
+from node.engine.disposal cimport EXPIRED
+from node.engine.keys.removal cimport retell_lazy_removal
 from node.engine.long_doubles cimport (
     LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double,
 )
@@ -174,7 +176,7 @@ cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* d
     if not deadline_ms[0] or not request.is_over(deadline_ms[0]):
         return True
     if key.record != NULL:
-        request.retell_removal(key)
+        retell_lazy_removal(request, key, EXPIRED)
         request.remove(key)
     return False
 

@@ -11,6 +11,8 @@ Source: the pages of these commands; t_string.c of Redis 7.2 for the order of ch
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport whole
+from node.engine.disposal cimport EXPIRED
+from node.engine.keys.removal cimport retell_lazy_removal
 from node.engine.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport INTEGER, KIND, TIMED, deadline_of, integer_of
@@ -232,7 +234,8 @@ cdef int getex(Request request) noexcept nogil:
     if found == MISSING:
         return 0
     if deadline_ms and request.is_over(deadline_ms):
-        _delete(request, &key)
+        request.remove(&key)
+        retell_lazy_removal(request, &key, EXPIRED)
     elif deadline_ms:
         request.set_deadline(&key, deadline_ms)
         request.changed(&key, c"g", b"expire")

@@ -30,6 +30,7 @@ from node.base.clock import Clock
 from node.base.guards import Guard, Guards
 from node.config import table as directives
 from node.config.config import Config
+from node.keyspace.changes import ENCODED_MULTI, MULTI
 from node.observe.log import Log
 from node.persistence.aof.appender import Appender, AppendError
 from node.persistence.aof.encoding import encode_commands
@@ -117,7 +118,7 @@ class AofWriter:
 
     def feed(self, db_index: int, argv: list[bytes]) -> None:
         """A change, as `server/propagation.py` tells it. Nobody changes `argv` any more."""
-        if db_index != self._selected:
+        if db_index != self._selected and argv != MULTI:
             self._selected = db_index
             self._pending.append([b"SELECT", b"%d" % db_index])
         self._pending.append(argv)
@@ -125,6 +126,9 @@ class AofWriter:
     def feed_encoded(self, db_index: int, data: bytes) -> None:
         """Changes in a row, encoded as they are to stand in the file."""
         if db_index != self._selected:
+            if data.startswith(ENCODED_MULTI):
+                self._pending.append(MULTI)
+                data = data.removeprefix(ENCODED_MULTI)
             self._selected = db_index
             self._pending.append([b"SELECT", b"%d" % db_index])
         self._pending.append(data)

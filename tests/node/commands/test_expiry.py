@@ -34,7 +34,7 @@ def test_a_key_is_gone_when_its_time_is_over(client, advance, events, told, comm
     advance(2)
     assert client.call("GET", "k") is None
     assert events == [(b"expired", b"k")]
-    assert told == [b"DEL k"]
+    assert told == [b"UNLINK k"]
     assert client.node.databases[0].expired_total == 1
 
 
@@ -100,7 +100,7 @@ def test_a_deadline_in_the_past_is_a_del(client, events, told, command):
     told.clear()
     assert client.call(*command) == 1
     assert events == [(b"del", b"k")]
-    assert told == [b"DEL k"]
+    assert told == [b"UNLINK k"]
 
 
 def test_replicas_are_told_the_deadline_with_its_conditions(client, told):
@@ -140,3 +140,23 @@ def test_for_commands_of_the_primary_nothing_is_over(client, advance):
     client.node.policy.obeys = False
     assert client.call("EXISTS", "n") == 0
     assert client.node.databases[0].count == 1
+
+
+@pytest.mark.parametrize(("lazy", "removal"), [("no", b"DEL"), ("yes", b"UNLINK")])
+def test_lazyfree_says_how_a_removal_is_propagated(client, advance, lazy, removal):
+    propagated = []
+    client.node.after.sinks.append(lambda _db, words: propagated.append(words))
+    client.call("SET", "k", "v")
+    restore = ("RESTORE", "k", 1, client.call("DUMP", "k"), "ABSTTL", "REPLACE")
+    for directive, requests in (
+        ("lazyfree-lazy-expire", [("EXPIRE", "k", -1), ("GETEX", "k", "PXAT", 1), ("PEXPIRE", "k", 5)]),
+        ("lazyfree-lazy-server-del", [restore]),
+    ):
+        client.call("CONFIG", "SET", directive, lazy)
+        for request in requests:
+            client.call("SET", "k", "v")
+            client.call(*request)
+            advance(10)
+            assert client.call("GET", "k") is None
+            assert propagated[-1] == [removal, b"k"], request
+        client.call("CONFIG", "SET", directive, "yes")

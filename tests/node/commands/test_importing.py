@@ -60,11 +60,11 @@ def test_who_writes_to_such_a_key_finds_it_gone(client, source, expire, told):
     for request in (["MULTI"], ["GET", "c"], ["INCR", "c"]):
         client.call(*request)
     assert client.call("EXEC") == [None, 1]
-    assert [words for words in told if words[0] in (b"DEL", b"INCR")] == [
-        [b"DEL", b"a"],
+    assert [words for words in told if words[0] in (b"UNLINK", b"INCR")] == [
+        [b"UNLINK", b"a"],
         [b"INCR", b"a"],
-        [b"DEL", b"b"],
-        [b"DEL", b"c"],
+        [b"UNLINK", b"b"],
+        [b"UNLINK", b"c"],
         [b"INCR", b"c"],
     ]
 

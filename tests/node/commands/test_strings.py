@@ -259,7 +259,7 @@ def test_each_change_is_an_event(client, events, command, expected):
         (["GETDEL", "k"], ["DEL k"]),
         (["GETEX", "k"], []),
         (["GETEX", "k", "PX", "100"], ["PEXPIREAT k {at100}"]),
-        (["GETEX", "k", "EXAT", "1"], ["DEL k"]),
+        (["GETEX", "k", "EXAT", "1"], ["UNLINK k"]),
         (["GETEX", "k", "PERSIST"], ["PERSIST k"]),
         (["INCRBYFLOAT", "k", "0.5"], ["SET k 5.5 KEEPTTL"]),
         (["INCR", "k"], ["INCR k"]),
@@ -289,6 +289,6 @@ def test_a_changed_string_is_no_integer_for_object_encoding(client):
         client.call("SET", "k", "12")
         assert client.call("OBJECT", "ENCODING", "k") == b"int"
         client.call(*change.split())
-        assert client.call("OBJECT", "ENCODING", "k") != b"int", change
+        assert client.call("OBJECT", "ENCODING", "k") == b"raw", change
         assert isinstance(client.call("INCR", "k"), int)
         assert client.call("OBJECT", "ENCODING", "k") == b"int"

@@ -218,7 +218,7 @@ def test_a_key_found_expired_is_told_inside(client, told, advance):
     told.clear()
     run(client, "GET k", "SET other v", "INCR k")
     assert told == [
-        [b"MULTI"], [b"DEL", b"k"], [b"SET", b"other", b"v"], [b"INCR", b"k"], [b"EXEC"]
+        [b"MULTI"], [b"UNLINK", b"k"], [b"SET", b"other", b"v"], [b"INCR", b"k"], [b"EXEC"]
     ]  # fmt: skip
 
 

@@ -231,3 +231,13 @@ async def test_both_paths_apply_what_a_primary_sends(
         seen.append((digest, counted, calls, node.changes.total, offsets, changes, _told(told)))
     assert seen[0] == seen[1]
     assert seen[0][2][b"INCR"] > 20
+
+
+@pytest.mark.parametrize("compiled", [True, False])
+def test_select_stands_inside_of_the_transaction_that_needs_it(new_peer, compiled):
+    peer = new_peer(compiled)
+    stream = _follow(peer)
+    select, writes = [b"SELECT", b"2"], [[b"SET", b"a", b"1"], [b"INCR", b"a"]]
+    peer.exchange([command(select)])
+    peer.exchange([b"".join(map(command, [[b"MULTI"], *writes, [b"EXEC"]]))])
+    assert _told(stream) == [[b"MULTI"], select, *writes, [b"EXEC"]]

@@ -65,7 +65,7 @@ def test_a_key_expires_when_it_is_found_to_be_over(database, changes):
     assert read(database, b"a", 99) == b"v"
     assert read(database, b"a", 100) is None
     assert changes.log == [(EventClass.EXPIRED, b"expired", b"a", 0)]
-    assert changes.expired == [(0, [b"DEL", b"a"])]
+    assert changes.expired == [(0, [b"UNLINK", b"a"])]
     assert (database.count, database.expired_total, database.misses) == (0, 1, 1)
 
 

@@ -341,7 +341,7 @@ def test_offset_is_held_during_a_failover(node: Node, client: Any, replica: Any,
     node.timers.run_due(node.clock.now_ms)
     node.replication.primary.every_second()
     node.cron.expire(1.0)
-    assert replica.take() == PING + command([b"DEL", b"k"]) + GETACK
+    assert replica.take() == PING + command([b"UNLINK", b"k"]) + GETACK
 
 
 def test_pings_every_period(node: Node, replica: Any, advance: Any) -> None:

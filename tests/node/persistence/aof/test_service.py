@@ -91,7 +91,7 @@ def test_changes_are_written_at_the_turns_end_with_their_database(client: Any, w
 def test_a_transaction_is_written_whole(client: Any, written: Written) -> None:
     for words in (("MULTI",), ("SET", "a", "1"), ("GET", "a"), ("INCR", "a"), ("EXEC",)):
         client.call(*words)
-    assert written()[1:] == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
+    assert written() == [[b"MULTI"], [b"SELECT", b"0"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
 
 
 def test_expired_keys_are_written_as_deleted(client: Any, written: Written) -> None:
@@ -100,7 +100,7 @@ def test_expired_keys_are_written_as_deleted(client: Any, written: Written) -> N
     node.clock.update = lambda: node.clock.now_ms
     node.clock.now_ms += 20
     client.call("GET", "a")
-    assert written()[-1] == [b"DEL", b"a"]
+    assert written()[-1] == [b"UNLINK", b"a"]
 
 
 def test_times_are_annotated_once_a_second(client: Any, increment: Path) -> None:
