@@ -5,10 +5,11 @@ while queueing (EXECABORT) or a key that the client watches was touched since (n
 
 A watch ends with the first touch: the client's mark is set and all its keys are forgotten, so a key that
 changes often costs nothing more. A key is touched by whatever changes it, expiry and eviction too; FLUSHALL,
-SWAPDB and a data set from elsewhere touch the keys that were there before or are there after. Whether a key
-was there is noted when the watch begins: had it changed since, the watch would be over. A key whose time has
-passed by EXEC counts as touched even where nobody has removed it yet; one whose time had passed already at
-WATCH (a replica hides it until its primary's DEL) is touched by its removal no more.
+SWAPDB and a data set from elsewhere touch the keys that were there before or are there after, unless their
+time was over. Whether a key was there is noted when the watch begins: had it changed since, the watch would
+be over. A key whose time has passed by EXEC counts as touched even where nobody has removed it yet; one whose
+time had passed already at WATCH (a replica hides it until its primary's DEL) is touched by its removal no
+more.
 
 As in Redis, what concerns only the groups of a stream that is there does not touch it: a client may watch a
 stream, read it through a group, and acknowledge in the transaction.
@@ -207,11 +208,13 @@ class Transactions:
     def database_replaced(self, index: int) -> None:
         """A database was emptied or has other contents now."""
         for watched in [watched for watched in self._watched if watched[0] == index]:
-            there_now = self._is_there(watched) is not False
+            there_now = self._is_there(watched)
             for session, watch in list(self._watched.get(watched, {}).items()):
                 if watch.keys[watched] or there_now:
                     watch.touched = True
                     self._forget_keys(session, watch)
+                else:
+                    watch.keys[watched] = there_now
 
     def all_replaced(self) -> None:
         """Another data set took the place of ours."""

@@ -98,8 +98,12 @@ def swapdb(config: Config, call: Call, argv: list[bytes]) -> bytes:
     second = int32(argv[2], b"ERR invalid second DB index")
     if not all(0 <= index < len(call.databases) for index in (first, second)):
         raise CommandError(b"ERR DB index is out of range")
-    if first != second:
-        call.databases[first].swap_contents(call.databases[second])
+    if first == second:
+        call.changes.log.append(
+            (EventClass.GENERIC, b"", b"", first)
+        )  # it is propagated, and touches nothing
+        return OK
+    call.databases[first].swap_contents(call.databases[second])
     for index in (first, second):
         call.changes.log.append((EventClass.DATABASE, b"swapdb", b"", index))
     return OK

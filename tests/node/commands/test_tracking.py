@@ -66,6 +66,22 @@ class TestOrder:
         script = "redis.call('GET', 'k') redis.setresp(2) redis.call('SET', 'k', 1) return 1"
         assert client.raw("EVAL", script, 1, "k") == b":1\r\n" + invalidate("k")
 
+    def test_around_the_reply_of_a_move_that_was_waited_for(self, tracker, client):
+        waiter = tracker()
+        waiter.raw("EXISTS", "from", "to")
+        waiter.raw("BLMOVE", "from", "to", "LEFT", "LEFT", 0)
+        client.raw("RPUSH", "from", "a")
+        assert told(waiter) == invalidate("from") + b"$1\r\na\r\n" + invalidate("to")
+
+    def test_an_eviction_before_the_reply_that_finds_the_key_gone(self, tracker, client):
+        reader = tracker()
+        client.raw("SET", "k", "v")
+        reader.raw("GET", "k")
+        client.raw("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", 1)
+        client.node.eviction.turn()
+        assert told(reader) == invalidate("k")
+        assert reader.raw("GET", "k") == b"_\r\n"
+
     def test_a_broadcast_to_the_writer_comes_with_the_end_of_the_turn(self, tracker):
         client = tracker("BCAST")
         assert client.raw("SET", "k", 1) == OK

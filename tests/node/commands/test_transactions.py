@@ -371,6 +371,32 @@ def test_swapdb_touches_keys_that_are_there_on_either_side(client, other):
     assert aborted(client)
 
 
+@pytest.mark.parametrize(
+    ("here", "there", "touched"),
+    [
+        ("over", None, False), (None, "over", False), ("over", "over", False),
+        ("over", "lives", True), ("lives", "over", True),
+    ],
+)  # fmt: skip
+def test_swapdb_touches_no_key_whose_time_is_over(client, other, advance, here, there, touched):
+    client.node.policy.active_expiry = False
+    other.raw("SELECT", 1)
+    for each, state in ((client, here), (other, there)):
+        if state is not None:
+            each.raw("SET", "k", "v", "PX", 10 if state == "over" else 10_000)
+    advance(100)
+    client.raw("WATCH", "k")
+    other.raw("SWAPDB", 0, 1)
+    assert aborted(client) == touched
+
+
+def test_a_database_swapped_with_itself_touches_nothing(client, other):
+    client.raw("SET", "k", "v")
+    client.raw("WATCH", "k")
+    other.raw("SWAPDB", 0, 0)
+    assert not aborted(client)
+
+
 def test_a_key_whose_time_passes_is_touched_though_nobody_removed_it(client, other, advance):
     client.node.policy.active_expiry = False
     client.raw("SET", "k", "v", "PX", 100)
