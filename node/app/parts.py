@@ -183,6 +183,7 @@ class Parts:
         """Clients, and what they wait for and hear."""
         config = self.config
         self.clients = Clients(self.clock, self.guards, self.timers)
+        self.clients.on_error.append(self.stats.count_error)
         self.acl = Acl(config, self.log, self.clock, self.clients)
         self.after = After(self.changes, lambda: self.blocking.serve())
         self.pushes = Pushes()

@@ -47,6 +47,7 @@ class Clients:
         self.sessions: dict[int, Session] = {}
         self.blocked: dict[int, Session] = {}
         self.on_removed: list[Callable[[Session], None]] = []
+        self.on_error: list[Callable[[bytes], None]] = []  # a wait has ended with an error of this text
         self.on_pause: list[Callable[[], None]] = []  # one has begun or ended
 
     def __iter__(self) -> Iterator[Session]:
@@ -74,6 +75,11 @@ class Clients:
     def unblock(self, session: Session, reply: bytes) -> None:
         """Answers a blocked session and lets it go on."""
         self.end_block(session)
+        if reply[:1] == b"-":
+            if session.last_command is not None:
+                session.last_command.counts.failed += 1
+            for count_error in self.on_error:
+                count_error(reply[1:-2])
         admitted = session.admitted(reply)
         if admitted is not None:
             session.transport.send(admitted)

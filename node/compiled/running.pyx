@@ -19,6 +19,8 @@ from node.engine.records cimport note_of
 from node.engine.request cimport Key
 from node.engine.table cimport note_at
 
+from node.compiled.waiting import tell_slow
+
 
 cdef int run_command(Plane plane, object session, Native native, size_t start, size_t end) except -2:
     """Runs a compiled command, times it, and applies what it changed."""
@@ -125,7 +127,7 @@ cdef int end_run(Plane plane, object session) except -1:
     if elapsed_ns >= plane._slow_ns and calls == 1:
         place = plane._first
         parse(plane, &place, INPUT_BYTES_MAX)
-        plane._timing.tell(session, command, words_of(plane), elapsed_ns)
+        tell_slow(plane._timing, session.blocked, session, command, words_of(plane), elapsed_ns)
         place = plane._start
         parse(plane, &place, INPUT_BYTES_MAX)  # the request at hand is to run yet
     return 0

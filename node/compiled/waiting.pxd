@@ -20,6 +20,7 @@ cdef class Attempt:
 
 
 cdef class Waiter(Block):
+    cdef object at_end  # called when it waits no more
     cdef readonly object session
     cdef readonly list argv, keys
     cdef bytes takes, null

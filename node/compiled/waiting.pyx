@@ -84,6 +84,8 @@ cdef class Waiter(Block):
 
     def cancel(self):
         self.queues._forget(self)
+        if self.at_end is not None:
+            self.at_end()
 
     def __call__(self):
         """Its time is over."""
@@ -330,6 +332,8 @@ cdef class Queues:
             try:
                 if type(waiter.attempt) is Attempt:
                     reply = (<Attempt> waiter.attempt).run(self, call, key)
+                    if reply is not None and (<Attempt> waiter.attempt).first:  # one change, whatever events it makes
+                        add(self._changes, at.changes_total, 1 - called.change_count)
                     is_told = self._apply_here(waiter, call, key)
                 else:
                     reply = waiter.attempt(call, key)
@@ -400,7 +404,8 @@ cdef class Queues:
         """Answers a client that waits no more, and lets it go on."""
         cdef Plane plane = self.plane
         cdef object session = waiter.session, connection
-        if not waiter.is_plain or not plane._is_free or <size_t> PyBytes_GET_SIZE(reply) > plane._look_above:
+        cdef bint is_plain = waiter.is_plain and not reply.startswith(b"-")  # errors are counted
+        if not is_plain or not plane._is_free or <size_t> PyBytes_GET_SIZE(reply) > plane._look_above:
             plane.is_unsettled = True
             self._on_served(session, waiter.argv, reply)
             self._clients.unblock(session, reply)
@@ -503,6 +508,15 @@ cdef bint begin_wait(Plane plane, object connection, object session, Native nati
         waiter.timer = queues._timers.at(waiter.deadline_ms, waiter)
     write(connection, at.connection_careful, True)  # what it sends meanwhile is looked at by Python
     return True
+
+
+def tell_slow(timing, outcome, session, command, list argv not None, elapsed_ns):
+    """Tells `timing` of a slow call. If its `outcome` is that the client waits for keys, that is told when the wait ends."""
+    if type(outcome) is Waiter:
+        (<Waiter> outcome).at_end = lambda: timing.tell(session, command, argv, elapsed_ns)
+        (<Waiter> outcome).is_plain = False
+    else:
+        timing.tell(session, command, argv, elapsed_ns)
 
 
 def install(Plane plane not None, Queues queues not None):

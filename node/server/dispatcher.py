@@ -21,6 +21,7 @@ from node.base.errors import CommandError
 from node.base.guards import Guards
 from node.clients.pushes import Pushes
 from node.compiled import natives, stream
+from node.compiled.waiting import tell_slow
 from node.keyspace.changes import Changes
 from node.observe.closer_look import CloserLook
 from node.observe.commandstats import Timing
@@ -363,7 +364,7 @@ class Dispatcher:
         if not self._after.in_unit:
             self._stats.commands_ns += elapsed_ns
         if elapsed_ns >= self._timing.slow_ns:
-            self._timing.tell(session, command, argv, elapsed_ns)
+            tell_slow(self._timing, reply, session, command, argv, elapsed_ns)
         if type(reply) is bytes and len(reply) >= self._look.from_bytes:
             self._look.look(session, command, argv, elapsed_ns, len(reply))
         if monitor is not None and not command.runs_script:

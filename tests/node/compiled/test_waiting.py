@@ -182,3 +182,42 @@ def test_units_need_no_python_because_somebody_waits_or_watches(new_peer, monkey
     assert crowd.got("one") == POPPED % b"b"
     assert crowd.session("two").watch.touched
     crowd.close()
+
+
+def _ask(crowd, request):
+    crowd.got("boss")
+    crowd.send("boss", request)
+    return crowd.got("boss")
+
+
+def test_the_slow_log_has_a_command_when_its_wait_is_over(crowd):
+    crowd.send("boss", "CONFIG SET slowlog-log-slower-than 0")
+    crowd.send("one", "BLPOP q 0")
+    crowd.send("two", "BRPOP r 0")
+    assert b"POP" not in _ask(crowd, "SLOWLOG GET 100")
+    crowd.send("boss", "RPUSH q a")
+    assert crowd.got("one") == POPPED % b"a"
+    crowd.sockets["two"].close()
+    crowd.turn()
+    assert _ask(crowd, "SLOWLOG GET 100").count(b"BLPOP") == 1
+
+
+def test_an_error_that_ends_a_wait_is_counted(crowd):
+    crowd.send("one", "BLMOVE q text LEFT LEFT 0")
+    crowd.send("two", "BLPOP r 0")
+    crowd.send("boss", "SET text x", "RPUSH q a", f"CLIENT UNBLOCK {crowd.session('two').id} ERROR")
+    assert crowd.got("one").startswith(b"-WRONGTYPE")
+    info = _ask(crowd, "INFO stats errorstats commandstats").decode().splitlines()
+    assert {"errorstat_WRONGTYPE:count=1", "errorstat_UNBLOCKED:count=1", "total_error_replies:2"} < set(info)
+    waited = [line for line in info if line.startswith(("cmdstat_blmove:", "cmdstat_blpop:"))]
+    assert [":calls=1," in line and "failed_calls=1" in line for line in waited] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("waits", "serves"),
+    [("BLPOP q 0", "RPUSH q a"), ("BLMOVE q r LEFT LEFT 0", "RPUSH q a"), ("BZPOPMIN q 0", "ZADD q 1 a")],
+)
+def test_what_a_waiter_takes_is_one_change(crowd, waits, serves):
+    crowd.send("one", waits)
+    crowd.send("boss", serves)
+    assert b"rdb_changes_since_last_save:2\r\n" in _ask(crowd, "INFO persistence")
