@@ -138,7 +138,11 @@ class Dispatcher:
         pushes.current, held = session, pushes.held
         session.last_seen_ms = self._clock.now_ms
         done = 0
-        for done, argv in enumerate(requests, 1):
+        if session.taken_together is not None:
+            session.call.now_ms = self._clock.now_ms
+            done = session.taken_together(requests)
+        for argv in requests[done:] if done else requests:
+            done += 1
             reply = self.execute(session, argv)
             if reply is not None:
                 out.append(reply)

@@ -177,6 +177,7 @@ class Session:
         "speaks",
         "subscriptions",
         "taken",
+        "taken_together",
         "total_commands",
         "tracked",
         "transport",
@@ -227,6 +228,8 @@ class Session:
             None  # sees requests first; True: they were its own
         )
         self.is_plain = True  # Python has run no command for it, so no service has to hear of its end
+        # Is offered a batch before `taken` sees any of it; returns how many of the first it has run.
+        self.taken_together: Callable[[list[list[bytes]]], int] | None = None
         self.closing = False  # no further request is run
         self.peculiar = self.guarded = self.only_queues = self.follows_reads = False
 
