@@ -42,7 +42,7 @@ from node.key_migration.flight import KeysInFlight, WritesHeld
 from node.key_migration.loads import Loads
 from node.key_migration.service import Moving
 from node.key_migration.targets import Targets
-from node.keyspace.changes import Changes
+from node.keyspace.changes import Changes, EncodedSink, Sink
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
 from node.memory.keysizes import KeySizes
@@ -186,6 +186,7 @@ class Parts:
         self.clients.on_error.append(self.stats.count_error)
         self.acl = Acl(config, self.log, self.clock, self.clients)
         self.after = After(self.changes, lambda: self.blocking.serve())
+        self.encoded_sinks: dict[Sink, EncodedSink] = {}  # those that also take a client's own bytes
         self.pushes = Pushes()
         self.blocking = Blocking(
             self.clock,
@@ -363,6 +364,7 @@ class Parts:
         self.accesses.bind(self.table)
         self.eviction = make_eviction(self)
         writer, stream = self.aof.writer, self.replication.stream
+        self.encoded_sinks |= {writer.feed: writer.feed_encoded, stream.feed: stream.feed_encoded}
         self.reactor.io_threads = make_io_threads(config, self.reactor.fileno())
         self.plane = make_plane(
             self.clock,
@@ -372,7 +374,7 @@ class Parts:
             self.timing,
             self.closer_look,
             self.pushes,
-            {writer.feed: writer.feed_encoded, stream.feed: stream.feed_encoded},
+            self.encoded_sinks,
             self.reactor.with_output,
             lambda: self.dispatcher,
             self.transactions,

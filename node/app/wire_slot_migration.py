@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from node.replication.service import Replication
 from node.session.session import Gone, Session
 from node.slot_migration.feed import Feed
+from node.slot_migration.flushes import Flushes
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.old_keys import OldKeys
 from node.slot_migration.orders import Orders
@@ -44,6 +45,9 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
     jobs = Jobs(parts.config, parts.log, clock.update)
     gate = SlotGate(cluster.router, parts.clients.end_block)
     feed = Feed(after.sinks, lambda: parts.table)
+    parts.encoded_sinks[feed.tell] = feed.tell_encoded
+    flushes = Flushes(after.watchers)
+    parts.changes.on_flush.append(flushes.expect)
     peers = Peers(parts.config, cluster, parts.tls.to_primary, lambda: parts.faults.cut)
     source = Source(
         parts.config,
@@ -56,7 +60,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
         Snapshotter(parts.log, databases, feed, peers, lambda: snapshots.may_fork, snapshots.fork_writer),
         SourceDeps(
             stats=parts.stats,
-            watchers=after.watchers,
+            watchers=flushes.watchers,
             settle=settle,
             after=later,
             start=start,
@@ -77,7 +81,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
         TargetDeps(
             stats=parts.stats,
             propagate=after.propagate,
-            watchers=after.watchers,
+            watchers=flushes.watchers,
             settle=settle,
             after=later,
             start=start,

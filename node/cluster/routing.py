@@ -10,7 +10,6 @@ Source: the Redis cluster specification, "MOVED redirection", "ASK redirection",
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 
 from gossip.core import Core
@@ -57,7 +56,8 @@ class Router:
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = SlotSet()
-        self._held: Counter[int] = Counter()
+        self._when_free = bytes(SLOT_COUNT), bytes(SLOT_COUNT)  # both arrays, if no slot were held
+        self._held: dict[int, int] = {}
 
     def rebuild(self) -> None:
         """Takes over the core's view; the arrays are changed in place, since sessions hold them."""
@@ -69,25 +69,26 @@ class Router:
                 readable = own
             elif state.my_primary is not None:
                 readable = state.my_primary.slots
+        self.served[:], self.served_readonly[:] = self._when_free
         _change(self.served, self._own, own)
         _change(self.served_readonly, self._readable, readable)
         self._own, self._readable = own, readable
+        self._when_free = bytes(self.served), bytes(self.served_readonly)
         for slot in self._held:
             self.served[slot] = self.served_readonly[slot] = 0
 
     # Slots with something peculiar about them: their requests take the full path
 
     def hold(self, slot: int) -> None:
-        self._held[slot] += 1
+        self._held[slot] = self._held.get(slot, 0) + 1
         self.served[slot] = self.served_readonly[slot] = 0
 
     def free(self, slot: int) -> None:
-        self._held[slot] -= 1
-        if self._held[slot]:
+        if holders := self._held.pop(slot) - 1:
+            self._held[slot] = holders
             return
-        del self._held[slot]
-        self.served[slot] = slot in self._own
-        self.served_readonly[slot] = slot in self._readable
+        own, readable = self._when_free
+        self.served[slot], self.served_readonly[slot] = own[slot], readable[slot]
 
     def route(
         self,

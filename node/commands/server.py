@@ -75,6 +75,8 @@ def _flush(
 ) -> None:
     """Empties databases. It is told even when there was nothing."""
     later = flushes_later(config, argv[1:])
+    for expect in call.changes.on_flush:
+        expect()
     for database in databases:
         if database.count:  # most of 16 databases have never held a key
             held = database.clear()

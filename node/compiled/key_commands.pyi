@@ -1,3 +1,9 @@
 from node.compiled.table import Table
 
-def string_commands(table: Table, position: int, bytes_max: int) -> tuple[bytes, int, int, bytes | None]: ...
+ITEMS_PER_COMMAND: int
+
+class KeyCommands:
+    goes_on: bool
+
+    def __init__(self, table: Table) -> None: ...
+    def step(self, bytes_max: int) -> tuple[bytes, int, bytes | None]: ...

@@ -41,8 +41,8 @@ class Changes:
     """
 
     __slots__ = (
-        "expired", "expired_logged", "log", "notes_new", "notes_parts", "notes_replaced", "on_missed",
-        "parts", "rewritten", "sinks", "total",
+        "expired", "expired_logged", "log", "notes_new", "notes_parts", "notes_replaced", "on_flush",
+        "on_missed", "parts", "rewritten", "sinks", "total",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -56,6 +56,7 @@ class Changes:
         self.notes_replaced = False  # so are values in whose place others come
         self.notes_parts = False  # whether the fields that a change concerns are, too
         self.parts: dict[int, list[bytes]] = {}  # their names, by the place of the change in the log
+        self.on_flush: list[Callable[[], None]] = []  # the command that runs empties databases
         self.on_missed: Callable[[bytes, int], None] | None = None  # a read found nothing: key, database
 
     def clear(self) -> None:

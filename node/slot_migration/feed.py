@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from gossip.slots import SlotSet, key_slot
-from node.keyspace.older import known_to_older
+from node.compiled.slot_runs import by_taker
+from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry
 from node.registry.registry import Table
 from node.slot_migration.snapshot import encode, select
@@ -29,6 +30,11 @@ class Taker:
         self.is_older = is_older
         self.selected = 0
 
+    def select(self, db_index: int) -> None:
+        if db_index != self.selected:
+            self.selected = db_index
+            self.take(select(db_index))
+
 
 class Feed:
     """`sinks` are those of server/propagation.py; `table` gives the commands."""
@@ -45,16 +51,25 @@ class Feed:
         taker = Taker(take, reader is not FieldExpiry.REDIS)
         for slot in slots:
             self._takers[slot] = taker
-        if self._tell not in self._sinks:
-            self._sinks.append(self._tell)
+        if self.tell not in self._sinks:
+            self._sinks.append(self.tell)
 
     def end(self, slots: SlotSet) -> None:
         for slot in slots:
             self._takers.pop(slot, None)
-        if not self._takers and self._tell in self._sinks:
-            self._sinks.remove(self._tell)
+        if not self._takers and self.tell in self._sinks:
+            self._sinks.remove(self.tell)
 
-    def _tell(self, db_index: int, words: list[bytes]) -> None:
+    def tell_encoded(self, db_index: int, data: bytes) -> None:
+        """`tell` for commands in a row, as the compiled data plane has them."""
+        for taker, told in by_taker(data, self._table().fast_all, self._takers):
+            if taker is None:
+                self.tell(db_index, told)
+            else:
+                taker.select(db_index)
+                taker.take(encoded_for_older(told) if taker.is_older else told)
+
+    def tell(self, db_index: int, words: list[bytes]) -> None:
         table = self._table()
         if words[0] in table.fast_all and len(words) > 1:
             slot = key_slot(words[1])
@@ -77,7 +92,5 @@ class Feed:
         known = known_to_older(words) if taker.is_older else words
         if known is None:
             return
-        if db_index != taker.selected:
-            taker.selected = db_index
-            taker.take(select(db_index))
+        taker.select(db_index)
         taker.take(encode(tuple(known)))

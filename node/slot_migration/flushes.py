@@ -9,10 +9,30 @@ from node.keyspace.changes import Change, EventClass
 Watcher = Callable[[list[Change]], None]
 
 
-class FlushWatch:
-    """`watchers` are those of server/propagation.py: we are among them from `begin` to `end` only, since they
-    are called after every change. `flushed` is called after FLUSHALL and its like.
+class Flushes:
+    """Tells its `watchers` the changes of a command that flushes, and of no other.
+
+    It is among `all_watchers`, those of server/propagation.py, for that command alone: while one is there,
+    every write takes the way through Python.
     """
+
+    def __init__(self, all_watchers: list[Watcher]) -> None:
+        self._all_watchers = all_watchers
+        self.watchers: list[Watcher] = []
+
+    def expect(self) -> None:
+        """The command that runs now flushes."""
+        if self.watchers:
+            self._all_watchers.append(self._pass_on)
+
+    def _pass_on(self, log: list[Change]) -> None:
+        self._all_watchers.remove(self._pass_on)
+        for watcher in self.watchers.copy():
+            watcher(log)
+
+
+class FlushWatch:
+    """Among `watchers` from `begin` to `end`; `flushed` is called after FLUSHALL and its like."""
 
     def __init__(self, watchers: list[Watcher], flushed: Callable[[], None]) -> None:
         self._watchers = watchers

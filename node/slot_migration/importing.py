@@ -31,6 +31,7 @@ from node.slot_migration.snapshot import encode
 from node.slot_migration.staging import Staging, StagingError
 
 DELETE_BATCH = 128
+_WITH_DATA = (State.RECEIVING, State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED)
 
 
 class Surroundings(Protocol):
@@ -59,7 +60,7 @@ class Import:
         self._asked_ms = 0.0
         self._waits = 0  # counts the waits for replicas: only the last one's end means anything
         self.heard_ms = node.now_ms()
-        session.taken = self.take
+        session.taken, session.taken_together = self.take, self.take_ordinary
         session.update_guard()
 
     def is_of(self, session: Session) -> bool:
@@ -78,11 +79,20 @@ class Import:
         return True
 
     def _count(self, size: int) -> None:
-        """A request of so many bytes has come."""
+        """Requests of so many bytes have come."""
         self._node.stats.slot_import_bytes += size
 
+    def take_ordinary(self, requests: list[list[bytes]]) -> int:
+        """The first of some requests on the link, as far as they are ordinary changes; returns how many."""
+        if self._session is None or self.job.state not in _WITH_DATA or self._node.out_of_memory():
+            return 0
+        self.heard_ms = self._node.now_ms()
+        done = self.staging.apply_ordinary(self._session, requests)
+        self._count(sum(map(len, map(encode, map(tuple, requests[:done])))))
+        return done
+
     def _apply(self, argv: list[bytes]) -> None:
-        if self.job.state not in (State.RECEIVING, State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED):
+        if self.job.state not in _WITH_DATA:
             self.fail("Data came before they were to come")
             return
         session = self._session
@@ -205,7 +215,7 @@ class Import:
         """Ends the link."""
         session, self._session = self._session, None
         if session is not None:
-            session.taken = None
+            session.taken = session.taken_together = None
             session.transport.close(after_output=False)
 
 

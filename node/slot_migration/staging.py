@@ -15,6 +15,7 @@ from collections.abc import Callable
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
+from node.compiled.slot_runs import run_ordinary
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.registry.registry import Command, Table
@@ -83,6 +84,22 @@ class Staging:
             raise StagingError(f"a key of slot {slot}, which is not imported")
         self._run(session, command, argv, slot)
 
+    def apply_ordinary(self, session: Session, requests: list[list[bytes]]) -> int:
+        """Runs the first of `requests` as far as they need nothing of `apply`; returns how many."""
+        call = self._call_of(session)
+        try:
+            return run_ordinary(requests, self._fast, self._served, call, self._propagate)
+        finally:
+            del call.session
+
+    def _call_of(self, session: Session) -> Call:
+        call, index = self._call, session.call.db.index
+        call.session = session
+        call.now_ms = session.call.now_ms
+        call.db = self.databases[index]
+        call.db.limits = self._live[index].limits
+        return call
+
     def _resolve(self, session: Session, argv: list[bytes]) -> Command | None:
         """A command that takes more than the quick way; None for one that means nothing here."""
         name = argv[0].upper()
@@ -123,13 +140,8 @@ class Staging:
         return slot
 
     def _run(self, session: Session, command: Command, argv: list[bytes], slot: int) -> None:
-        call, changes = self._call, self._changes
-        call.session = session
-        call.now_ms = session.call.now_ms
+        call, changes = self._call_of(session), self._changes
         call.slot = slot
-        index = session.call.db.index
-        call.db = self.databases[index]
-        call.db.limits = self._live[index].limits
         try:
             reply = command.run(call, argv)
         except CommandError as refused:

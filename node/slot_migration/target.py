@@ -160,7 +160,7 @@ class Target:
     def _check_importable(self, slot: int) -> None:
         if self._cluster.core.state.owner(slot) is None:
             raise CommandError(b"ERR Slot %d has no node served." % slot)
-        if self.moves(slot):
+        if self._imports and self.moves(slot):
             raise CommandError(b"ERR Slot is already being imported on the target by a different migration")
 
     def _make_room(self, slots: SlotSet) -> None:
@@ -168,8 +168,8 @@ class Target:
         that nobody has found to be old: they may be nowhere else.
         """
         filled = [database for database in self._databases if database.count]
-        stranded = next((slot for slot in slots if count_in_slots(filled, (slot,))), None)
-        if stranded is not None:
+        if count_in_slots(filled, slots):
+            stranded = next(slot for slot in slots if count_in_slots(filled, (slot,)))
             raise CommandError(
                 b"ERR The target has keys of slot %d already, which the source may lack."
                 b" 'ctl cluster fix' puts them together" % stranded

@@ -9,26 +9,22 @@ stream.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 
 import hiredis
 
-from node.compiled.key_commands import string_commands
+from node.compiled.key_commands import ITEMS_PER_COMMAND, KeyCommands
+from node.compiled.key_deadlines import KeyDeadlines
 from node.engine.arrays.object import Array
 from node.engine.hashes.object import Hash
-from node.engine.lists.object import List
-from node.engine.sets.object import Set
 from node.engine.streams.object import Group, Producers, Stream, format_id
 from node.engine.vectors.object import Vectors
-from node.engine.zsets.object import Zset
 from node.keyspace.database import Database, Partition, Value
 from node.keyspace.older import known_to_older
 from node.rdb.primitives import FieldExpiry
 from node.rdb.value import dump_payload
-from node.values import strings
 
-ITEMS_PER_COMMAND = 64
 _PIECE_BYTES = 64 * 1024
 
 Words = list[bytes]
@@ -55,15 +51,14 @@ def data_set_commands(
         if not database.count:
             continue
         yield _encode((b"SELECT", b"%d" % database.index))
-        deadlines = database.deadlines
         for partition in database.partitions():
-            for piece, keys in slot_commands(partition, deadlines, reader):
+            for piece, keys in slot_commands(partition, database.deadlines, reader):
                 yield piece
                 wrote(keys)
 
 
 def slot_commands(
-    partition: Partition, deadlines: Mapping[bytes, int], reader: FieldExpiry = FieldExpiry.REDIS
+    partition: Partition, deadlines: KeyDeadlines, reader: FieldExpiry = FieldExpiry.REDIS
 ) -> Iterator[tuple[bytes, int]]:
     """What makes a slot's keys with their deadlines, in pieces; with each, how many more keys are done.
 
@@ -83,25 +78,21 @@ def slot_commands(
         yield b"".join(waiting), keys
 
 
-def _keys(
-    partition: Partition, deadlines: Mapping[bytes, int], reader: FieldExpiry
-) -> Iterator[tuple[bytes, int]]:
-    """Strings from their records, which know their deadlines too."""
-    position = 0
-    while True:
-        data, count, position, key = string_commands(partition, position, _PIECE_BYTES)
+def _keys(partition: Partition, deadlines: KeyDeadlines, reader: FieldExpiry) -> Iterator[tuple[bytes, int]]:
+    """Most types come straight from their records."""
+    compiled = KeyCommands(partition)
+    while compiled.goes_on:
+        data, count, key = compiled.step(_PIECE_BYTES)
         yield data, count
         if key is not None:
             for words in value_commands(key, partition.read(key), reader):
                 yield _encode(tuple(words)), 0
             deadline_ms = deadlines.get(key)
             yield b"" if deadline_ms is None else _encode((b"PEXPIREAT", key, b"%d" % deadline_ms)), 1
-        elif not position:
-            return
 
 
 def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.REDIS) -> Iterator[Words]:
-    """What makes `value` at `key`, where nothing is."""
+    """What makes `value` at `key`, where nothing is, for values that `KeyCommands` leaves out."""
     kind = type(value)
     if kind is Stream:
         commands = _stream(key, value)
@@ -110,19 +101,11 @@ def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.R
         words = (word for name, text, _ in value.fields() for word in (name, text))
         yield from _chunked(b"HMSET", key, words, 2)
         yield from field_deadline_commands(key, value)
-    elif kind is List:
-        yield from _chunked(b"RPUSH", key, value, 1)
-    elif kind is Set:
-        yield from _chunked(b"SADD", key, value, 1)
-    elif kind is Zset:
-        pairs = (word for score, member in value.entries() for word in (_score(score), member))
-        yield from _chunked(b"ZADD", key, pairs, 2)
     elif kind is Vectors:  # whose graph no command tells
         yield [b"RESTORE", key, b"0", dump_payload(value)]
-    elif kind is Array:
-        yield from _array(key, value)
     else:
-        yield [b"SET", key, strings.as_bytes(value)]
+        assert kind is Array, kind
+        yield from _array(key, value)
 
 
 def _chunked(name: bytes, key: bytes, words: Iterable[bytes], words_per_item: int) -> Iterator[Words]:
@@ -135,10 +118,6 @@ def _array(key: bytes, array: Array) -> Iterator[Words]:
     yield from _chunked(b"ARMSET", key, (word for index, text in array for word in (b"%d" % index, text)), 2)
     if array.cursor is not None:
         yield [b"ARSEEK", key, b"%d" % (array.cursor + 1)]
-
-
-def _score(score: float) -> bytes:
-    return b"%d" % score if score and score.is_integer() and abs(score) < 1e15 else repr(score).encode()
 
 
 def field_deadline_commands(key: bytes, value: Hash) -> Iterator[Words]:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ import pytest
 
 from gossip.slots import key_slot
 from node.compiled.table import Table
+from node.engine.doubles import text as double_text
 from node.engine.hashes.object import Hash
 from node.engine.lists.object import List
 from node.engine.sets.object import Set
@@ -31,6 +33,7 @@ from node.rdb.errors import RdbError
 from node.rdb.primitives import FieldExpiry
 from node.rdb.value import dump_payload
 from node.values.limits import DEFAULT
+from node.values.strings import as_bytes
 from rdb_files import FileWriter
 
 RECORDED = Path(__file__).parents[2] / "fixtures" / "rdb"
@@ -140,6 +143,18 @@ def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
             assert len(pieces) > 10
 
 
+def _commands_of(key: bytes, value: Any) -> list[list[bytes]]:
+    if isinstance(value, bytes | int):
+        return [[b"SET", key, as_bytes(value)]]
+    if isinstance(value, Zset):
+        name, items = b"ZADD", [(double_text(score), member) for score, member in value.entries()]
+    elif isinstance(value, List | Set):
+        name, items = b"RPUSH" if isinstance(value, List) else b"SADD", [(each,) for each in value]
+    else:
+        return list(commands.value_commands(key, value))
+    return [[name, key, *chain(*items[at : at + 64])] for at in range(0, len(items), 64)]
+
+
 def test_a_table_makes_the_commands_of_its_keys() -> None:
     values = sample(5, 3000)
     table = Table(values)
@@ -149,7 +164,7 @@ def test_a_table_makes_the_commands_of_its_keys() -> None:
     pieces = list(commands.slot_commands(table, deadlines))
     expected = b""
     for key, value in table.items():
-        requests = list(commands.value_commands(key, value))
+        requests = _commands_of(key, value)
         if key in deadlines:
             requests.append([b"PEXPIREAT", key, b"%d" % deadlines[key]])
         expected += b"".join(hiredis.pack_command(tuple(words)) for words in requests)

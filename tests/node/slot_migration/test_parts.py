@@ -163,6 +163,20 @@ def test_what_is_staged_is_nowhere_to_be_seen_until_it_is_published(
     node.databases[0].check()
 
 
+@pytest.mark.parametrize(
+    "odd", [[b"LPUSH", KEY, b"x"], [b"SET", OTHER, b"v"], [b"SET", KEY], [b"SELECT", b"0"], [b"NONE", KEY]]
+)
+def test_a_batch_is_staged_up_to_what_is_not_ordinary(
+    node: Node, client: Any, staging: Staging, told: list[list[bytes]], odd: list[bytes]
+) -> None:
+    node.after.sinks.append(lambda _db, _words: None)
+    ordinary = [[b"SET", KEY, b"1"], [b"INCR", KEY], [b"SADD", b"{a}s", b"m"], [b"SPOP", b"{a}s"]]
+    assert staging.apply_ordinary(client.session, [*ordinary, odd, [b"INCR", KEY]]) == len(ordinary)
+    assert told == [*ordinary[:3], [b"SREM", b"{a}s", b"m"]]
+    assert staging.publish() == 1
+    assert client.call("GET", KEY) == b"2"
+
+
 def test_keys_whose_time_is_over_are_the_sources_business(client: Any, staging: Staging) -> None:
     staging.apply(client.session, [b"SET", KEY, b"1"])
     staging.apply(client.session, [b"PEXPIREAT", KEY, b"1000"])

@@ -1,0 +1,13 @@
+from collections.abc import Callable
+from typing import Any
+
+def by_taker(
+    encoded: bytes, of_one_key: dict[bytes, Any], takers: dict[int, Any]
+) -> list[tuple[Any, Any]]: ...
+def run_ordinary(
+    requests: list[list[bytes]],
+    of_one_key: dict[bytes, Any],
+    served: bytearray,
+    call: Any,
+    propagate: Callable[[int, list[bytes]], None],
+) -> int: ...

@@ -1,0 +1,93 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Commands of one key by their slots, for atomic slot migration: the source picks them out, and the target runs them.
+
+Whatever is not ordinary is left to `node.slot_migration`.
+"""
+
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from libc.stdint cimport int64_t
+
+from node.compiled.reading cimport header
+from node.engine.command cimport Whole, retold_in, run_words
+from node.engine.crc16 cimport slot_of
+from node.engine.request cimport NOT_RETOLD, Request
+
+
+cdef list _words(const char* text, size_t here, size_t end):
+    cdef int64_t count, size, _
+    cdef list words = []
+    header(text, &here, end, &count)
+    for _ in range(count):
+        header(text, &here, end, &size)
+        words.append(PyBytes_FromStringAndSize(text + here, size))
+        here += size + 2
+    return words
+
+
+def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not None):
+    """Splits whole commands in a row, in their order.
+
+    Those whose names are in `of_one_key` come as (taker of their slot, encoded), neighbours together, and not at all where the slot
+    has no taker. Each other one comes as (None, arguments).
+    """
+    cdef const char* text = PyBytes_AS_STRING(encoded)
+    cdef size_t here = 0, end = PyBytes_GET_SIZE(encoded), start, run_start = 0
+    cdef int64_t count, size, word
+    cdef list found = []
+    cdef bint has_one_key = False
+    running = None
+    while here < end:
+        start, taker = here, None
+        header(text, &here, end, &count)
+        for word in range(count):
+            header(text, &here, end, &size)
+            if word == 0:
+                has_one_key = count > 1 and text[here:here + size] in of_one_key
+            elif word == 1 and has_one_key:
+                taker = takers.get(slot_of(text + here, size))
+            here += size + 2
+        if taker is not running:
+            if running is not None:
+                found.append((running, encoded[run_start:start]))
+            running, run_start = taker, start
+        if not has_one_key:
+            found.append((None, _words(text, start, end)))
+    if running is not None:
+        found.append((running, encoded[run_start:]))
+    return found
+
+
+def run_ordinary(list requests not None, dict of_one_key not None, bytearray served not None, call, propagate):
+    """Runs requests in the database of `call`, up to the first that is not for the engine, of a slot that is not `served`, or
+    refused: that one has changed nothing. Returns how many have run.
+    """
+    cdef Request request
+    cdef list argv
+    cdef bytes key
+    cdef int done = 0, index = call.db.index, arity = 0
+    cdef int64_t change_count = 0
+    cdef Whole handler = None
+    name = None
+    for argv in requests:
+        if argv[0] != name:
+            name = argv[0]
+            command = of_one_key.get(name)
+            if command is None or not command.has_one_key or type(command.run) is not Whole:
+                break
+            handler, arity = command.run, command.arity
+        if len(argv) != arity if arity > 0 else len(argv) < -arity:
+            break
+        key = argv[1]
+        if not served[slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))]:
+            break
+        request = run_words(handler, call, argv, False)
+        if request.refusal.size:
+            break
+        request.forget_reply()
+        done += 1
+        change_count += request.change_count
+        if request.change_count and request.is_followed:
+            for db_index, words in [(index, argv)] if request.retold_count == NOT_RETOLD else retold_in(request, index):
+                propagate(db_index, words)
+    call.changes.total += change_count
+    return done
