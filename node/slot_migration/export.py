@@ -9,7 +9,7 @@ pipe (few keys are written in line), and from that moment changes to the slots a
 snapshot. One snapshot is made at a time.
 
 *Convergence.* A probe goes down the link and comes back when all before it has been applied: its time is
-that a pause would last. When that is short enough (a third of slot-migration-max-pause), or does not get
+that a pause would last. When that is short enough (5 % of slot-migration-max-pause), or does not get
 shorter, writers to the slots are held back and PAUSED is sent. If the target does not ask for the slots in
 time, the writers go on, the target is told RESUMED, and there will be another pause: the intervals between
 pauses get shorter each time. While writers are held, the rest shrinks and nothing is added to it, so a
@@ -68,6 +68,7 @@ CONNECT_TIMEOUT_S = 5.0
 SEND_BYTES = 256 * 1024
 PROBE_S = 0.05
 PROBES_MAX = 100
+SOON_SHARE = 0.05  # of the longest pause: a probe that is back so soon is not followed by another
 GAIN = 0.8  # how much shorter a probe must be than the last for waiting to be worth it
 RETRY_S = 0.05  # between two pauses, halved each time
 RETRY_MIN_S = 0.005
@@ -475,7 +476,7 @@ class Export:
             await self._until(lambda: self._echo >= number)  # noqa: B023  awaited here
             took_ms = self._node.now_ms() - sent_ms
             few = self._queued_bytes <= self._node.unsent_max_bytes()
-            soon = took_ms <= self._node.max_pause_ms() / 3 and few
+            soon = took_ms <= self._node.max_pause_ms() * SOON_SHARE and few
             if self.job.ended or soon or took_ms > GAIN * last_ms:
                 return
             last_ms = took_ms
