@@ -7,7 +7,7 @@ string, so that nothing need be cleared for a short one.
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memcpy
+from libc.string cimport memcpy, memset
 
 
 cdef extern from *:
@@ -22,10 +22,10 @@ cdef enum:
     GAIN_MIN = 4
     PATIENCE_BITS = 4  # positions without a match before the stride grows by one
     PATIENCE_MAX = 1024  # then the stride is 1 again
-    PLACES_BITS = 14
+    PLACES_BITS = 13
     STRIDE = 16  # bytes that are copied as quickly as one
 
-cdef uint64_t[1 << PLACES_BITS] _seen
+cdef uint32_t[1 << PLACES_BITS] _seen
 cdef uint64_t _passed = DISTANCE_MAX + 1  # the position at which the next string begins: out of reach of all before
 
 
@@ -98,18 +98,22 @@ cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noe
     cdef unsigned char* start = out
     cdef unsigned char* limit
     cdef size_t at = 0, literals = 0, patience = 1 << PATIENCE_BITS, distance, copied, place
-    cdef uint64_t base = _passed
+    cdef uint64_t base
     cdef uint32_t word
     global _passed
     if size < MIN_LENGTH:
         return 0
+    if (_passed + size) >> 32:
+        memset(_seen, 0, sizeof(_seen))
+        _passed = DISTANCE_MAX + 1
+    base = _passed
     _passed += size + DISTANCE_MAX
     limit = out + size - GAIN_MIN
     while at + COPY_MIN < size:
         word = _three(data + at)
         place = <uint32_t> (word * <uint32_t> 2654435761) >> (32 - PLACES_BITS)
         distance = base + at - _seen[place]
-        _seen[place] = base + at
+        _seen[place] = <uint32_t> (base + at)
         if distance > DISTANCE_MAX or _three(data + at - distance) != word:
             at += patience >> PATIENCE_BITS
             patience = patience + 1 if patience < PATIENCE_MAX else 1 << PATIENCE_BITS

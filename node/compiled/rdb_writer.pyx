@@ -106,6 +106,22 @@ cdef const Records* _records_of(Slots slots, int slot) noexcept nogil:
     return &(<Table> table_at(slots, slot)).data
 
 
+cdef void _approach(Slots slots, int slot) noexcept nogil:
+    """Most slots have few keys. So tables, buckets and records of those to come are fetched, each when the one before is there."""
+    cdef const Bucket* bucket
+    cdef size_t at
+    if slot + 3 >= SLOTS:
+        return
+    prefetch(table_at(slots, slot + 3))
+    if table_at(slots, slot + 2) != NULL:
+        prefetch(_records_of(slots, slot + 2).directory[0])
+        prefetch(<const char*> _records_of(slots, slot + 2).directory[0] + LINE_BYTES)
+    if table_at(slots, slot + 1) != NULL:
+        bucket = _records_of(slots, slot + 1).directory[0]
+        for at in range(min(<size_t> AHEAD, bucket.capacity)):
+            prefetch(record_at(&bucket.entries[at]))
+
+
 cdef class TableWriter:
     """Writes a database's keys with their values: each `step()` returns the next bytes, `goes_on` says whether there may be more, and
     `keys` how many were begun in the step.
@@ -173,4 +189,5 @@ cdef class TableWriter:
         self._index += 1
         if self._index >> table.depth:
             self._slot, self._index = self._slot + 1, 0
+            _approach(self._slots, self._slot)
         return 0

@@ -10,6 +10,7 @@ slot, and be loaded from one while it arrives.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from io import SEEK_END, BytesIO
 from typing import NamedTuple, TypeAlias
 
 from gossip.slots import SLOT_COUNT
@@ -483,7 +484,11 @@ class RdbReader:
         if self._check:
             self._crc = crc64(memoryview(reader.data)[:done], self._crc)
         reader.base += done
-        reader.data = b"".join([reader.data[done:], *self._pieces])
+        # A large record is joined again and again. As the only owner of its bytes this extends them in place.
+        joined, reader.data = BytesIO(reader.data[done:]), b""
+        joined.seek(0, SEEK_END)
+        joined.writelines(self._pieces)
+        reader.data = joined.getvalue()
         reader.pos = 0
         self._pieces.clear()
         self._pieces_bytes = 0

@@ -40,6 +40,7 @@ from node.observe.access import Accesses
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.loading import Loading
+from node.persistence.snapshot import PIECE_BYTES
 from node.rdb.errors import RdbError
 from node.replication.apply import Applier, Dispatch, Prepare
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
@@ -51,7 +52,15 @@ from node.replication.receive import Receiver
 from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
 from node.resp.encode import command
-from node.resp.stream import BufferedStream, ConnectError, LinkError, TimedOut, TlsClient, connect
+from node.resp.stream import (
+    RECEIVE_BYTES,
+    BufferedStream,
+    ConnectError,
+    LinkError,
+    TimedOut,
+    TlsClient,
+    connect,
+)
 from node.session.session import Session, Transport
 
 CONNECT_TIMEOUT_S = 5.0
@@ -392,7 +401,7 @@ class Follower:
         )  # fmt: skip
         sync = FullSync(
             self._config, self._log, self._loading, loader, connection,
-            lambda: self._read(connection),
+            lambda: self._read(connection, PIECE_BYTES),
             lambda: self._give_up_data(loader),
             way_of(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
             rehearses=bool(self.stuck),
@@ -515,11 +524,11 @@ class Follower:
             ended.append(lost)
             scope.cancel()
 
-    async def _read(self, connection: BufferedStream) -> bytes:
+    async def _read(self, connection: BufferedStream, limit_bytes: int = RECEIVE_BYTES) -> bytes:
         """The next bytes. Raises LinkError, also after repl-timeout without any."""
         timeout_s = float(self._config[directives.REPL_TIMEOUT])
         with trio.move_on_after(timeout_s):
-            data = await connection.read_some()
+            data = await connection.read_some(limit_bytes)
             self.last_io_ms = self._clock.update()
             if self.is_up:
                 self._data_ms = self.last_io_ms

@@ -99,7 +99,7 @@ class Receiver:
             if ended:
                 rest += data
                 continue
-            tail = (tail + data)[-MARK_BYTES:]
+            tail = (tail + data[-MARK_BYTES:])[-MARK_BYTES:]
             ended = await sink.feed(data)
             if not ended and tail == mark:
                 await sink.close()

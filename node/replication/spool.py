@@ -18,7 +18,7 @@ from node.rdb.file import RdbReader
 from node.replication.handshake import Refused
 from node.replication.receive import MARK_BYTES
 
-WRITE_BYTES = 1 << 20
+WRITE_BYTES = 2 << 20
 PIECE_BYTES = 256 * 1024
 _HEAD_BYTES = 9  # the server's name and the version
 _SUM_BYTES = 8
@@ -66,7 +66,7 @@ class Spool:
         self._waiting.append(data)
         self._waiting_bytes += len(data)
         if self._mark_bytes:
-            self._tail = (self._tail + data)[-MARK_BYTES:]
+            self._tail = (self._tail + data[-MARK_BYTES:])[-MARK_BYTES:]
         if self._waiting_bytes >= WRITE_BYTES:
             await self._write()
         return False
@@ -76,31 +76,31 @@ class Spool:
         await self._write()
 
     async def _write(self) -> None:
-        data = b"".join(self._waiting)
-        self._waiting.clear()
+        pieces, self._waiting = self._waiting, []
+        self._written_bytes += self._waiting_bytes
         self._waiting_bytes = 0
-        self._written_bytes += len(data)
         try:
-            await trio.to_thread.run_sync(self._put, data)
+            await trio.to_thread.run_sync(self._put, pieces)
         except OSError as failed:
             raise Refused(
                 "Write error writing the DB dump file needed for MASTER <-> REPLICA synchronization: "
                 f"{failed.strerror}"
             ) from failed
 
-    def _put(self, data: bytes) -> None:
-        self._file.write(data)
+    def _put(self, pieces: list[bytes]) -> None:
+        self._file.writelines(pieces)
         self._file.flush()
 
     async def look_over(self) -> None:
         """Raises RdbError when the file is none, or damaged."""
         crc, last, head = 0, b"", b""
+        summed_bytes = self.size_bytes - _SUM_BYTES  # that are yet to be read
         self.rewind()
         while piece := await self.read():
             head = head or piece[:_HEAD_BYTES]
-            both = last + piece
-            crc = crc64(both[:-_SUM_BYTES], crc)
-            last = both[-_SUM_BYTES:]
+            crc = crc64(memoryview(piece)[: max(summed_bytes, 0)], crc)
+            summed_bytes -= len(piece)
+            last = (last + piece[-_SUM_BYTES:])[-_SUM_BYTES:]
         reader = RdbReader(relaxed=True)  # whether the version will do is for who loads the file
         for _ in reader.feed(head):
             pass

@@ -105,7 +105,7 @@ class BufferedStream:
         Raises ConnectionLost at the end of the stream.
         """
         if not self._buffer:
-            await self._fill()
+            return await self._receive(limit_bytes)
         return self._take(min(limit_bytes, len(self._buffer)))
 
     def cut(self) -> None:
@@ -124,13 +124,16 @@ class BufferedStream:
         return taken
 
     async def _fill(self) -> None:
+        self._buffer += await self._receive(RECEIVE_BYTES)
+
+    async def _receive(self, limit_bytes: int) -> bytes:
         try:
-            received = await self._stream.receive_some(RECEIVE_BYTES)
+            received = await self._stream.receive_some(limit_bytes)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise self._lost(error) from error
         if not received:
             raise ConnectionLost(self.peer, "closed the connection")
-        self._buffer += received
+        return bytes(received)
 
     def _lost(self, error: Exception) -> ConnectionLost:
         cause = error.__cause__
