@@ -1,11 +1,9 @@
-"""What a snapshot of a million small keys costs: Shoal beside redis-server, and two ways of making it.
+"""What a snapshot of a million small keys costs: Shoal beside its peer (peer.py).
 
     python tests/bench/snapshots.py [--keys 1000000] [--rounds 3]
 
 For each server: SAVE, BGSAVE on an idle server, loading, a full synchronisation of a second one, memory, and
 SET at pipeline 16 over 50 connections while one BGSAVE follows the other, against the same without.
-`in process` is Shoal with a prototype that writes the snapshot slot by slot in slices of the reactor's time,
-in place of a forked child; writes are not made to wait for it, so its figures are a bound from below.
 
 On two cores a forked child takes from server and client what it needs. What it costs the server itself is
 seen in the server's own CPU time a command: that ratio is what throughput would be with a core to spare.
@@ -30,16 +28,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import hiredis
-import peer
 from lineup import free_port
+from peer import COMMANDS
 
 ROOT = Path(__file__).resolve().parents[2]
 DEADLINE_S = 120.0
 SETS = 1_000_000
-COMMANDS = {
-    **peer.COMMANDS,
-    "in process": [sys.executable, __file__, "--serve"],
-}
 
 
 class Client:
@@ -190,8 +184,7 @@ def measure(name: str, keys: int, rounds: int) -> Figures:
             figures.saves.append(time.perf_counter() - start_s)
         figures.size_bytes = os.path.getsize(os.path.join(directory, "dump.rdb"))
         figures.background = [bgsave(client) for _ in range(rounds)]
-        if name != "in process":
-            figures.syncs = [full_sync(server, keys) for _ in range(rounds)]
+        figures.syncs = [full_sync(server, keys) for _ in range(rounds)]
         measure_beside(server, keys, rounds, figures)
         told, memory = client.info("persistence"), client.info("memory")
         figures.memory_bytes = int(memory["used_memory_rss"])
@@ -246,52 +239,7 @@ def row(name: str, figures: Figures) -> list[str]:
     ]
 
 
-def serve_in_process(argv: list[str]) -> int:
-    """A node whose BGSAVE is the prototype."""
-    import trio
-
-    from node import __main__ as entry
-    from node.persistence import files
-    from node.persistence import saving as module
-    from node.persistence.loading import Pace
-
-    def save_in_background(self: module.Saving) -> None:
-        assert self._nursery is not None
-        self._forks.claim("rdb")
-        self._nursery.start_soon(write, self)
-
-    async def write(self: module.Saving) -> None:
-        pace, path = Pace(0.002), self.path
-        temporary = files.temporary_name(path, os.getpid())
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
-        try:
-            for piece in slot_by_slot(self):
-                os.write(descriptor, piece)
-                await pace.breathe()
-        finally:
-            await trio.to_thread.run_sync(os.fsync, descriptor)
-            os.close(descriptor)
-            files.publish(temporary, path)
-            self._forks.release()
-
-    def slot_by_slot(self: module.Saving):
-        from node.rdb.file import RdbWriter
-
-        writer = RdbWriter(compress=False)
-        yield writer.begin(created_at_s=0, used_memory_bytes=0)
-        for database in self._snapshots._databases:
-            if database.count:
-                yield writer.select(database.index, key_count=database.count, expire_count=0)
-                yield from writer.tables(database.slots)
-        yield writer.end()
-
-    module.Saving.save_in_background = save_in_background  # type: ignore[method-assign]
-    return entry.start(argv)
-
-
 def main() -> None:
-    if sys.argv[1:2] == ["--serve"]:
-        sys.exit(serve_in_process(sys.argv[2:]))
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=3)
