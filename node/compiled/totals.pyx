@@ -7,6 +7,23 @@ from node.compiled.clock cimport time_of_day, timespec
 from node.compiled.deadlines cimport Deadlines
 from node.compiled.key_deadlines cimport KeyDeadlines, Sample
 from node.engine.keyspace cimport Keyspace
+from node.engine.records cimport integer_of
+from node.engine.table cimport following
+
+cdef enum:
+    SAMPLES = 100
+
+
+cdef Sample _sample_of_hashes(Deadlines deadlines, int64_t now_ms) noexcept:
+    """Of the first deadlines of their fields, without the mean."""
+    cdef size_t index = 0, place = 0
+    cdef Sample found = Sample(0, 0, 0)
+    cdef char* record = following(&deadlines.at.data, &index, &place) if deadlines.at.data.count else NULL
+    while record != NULL and found.looked_at < SAMPLES:
+        found.looked_at += 1
+        found.over += integer_of(record) <= now_ms
+        record = following(&deadlines.at.data, &index, &place)
+    return found
 
 
 cdef int64_t _now_ms() noexcept:
@@ -41,7 +58,7 @@ cdef class Totals:
                 sample = (<KeyDeadlines> each.deadlines).sample(now_ms)
                 looked_at += sample.looked_at
                 over += sample.over
-                sample = _sample(each.field_deadlines, now_ms)
+                sample = _sample_of_hashes(each.field_deadlines, now_ms)
                 hashes += sample.looked_at
                 hashes_over += sample.over
         self.stale_percent = 100.0 * over / max(1, looked_at)
