@@ -31,9 +31,8 @@ SOURCES = sorted(
     key=lambda path: (-path.stat().st_size, path),
 )
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
-FLAGS = ["-g0", "-w"]
-# What only Python code calls: that takes longer than these do, and -O1 takes half of gcc's time.
-FOR_PYTHON = "object"
+# One level for all modules: gcc takes that of the precompiled header. .ci/effort.py lowers it by function.
+FLAGS = ["-O3", "-g0", "-w"]
 # What runs once, when a module is imported, took a sixth of gcc's time to optimise; clang ignores this.
 ONCE = ("CYTHON_SMALL_CODE", '__attribute__((cold, optimize("O0")))')
 AT_ONCE = len(os.sched_getaffinity(0))
@@ -92,7 +91,7 @@ class BuildAndTell(build_ext):
         header.write_text("#include_next <Python.h>\n")
         made = header.with_suffix(".h.gch")
         folders = [f"-I{folder}" for folder in [*include, *self.compiler.include_dirs]]
-        as_modules_do = [*self.compiler.compiler_so, *folders, "-O3", *FLAGS, "-DPY_SSIZE_T_CLEAN="]
+        as_modules_do = [*self.compiler.compiler_so, *folders, *FLAGS, "-DPY_SSIZE_T_CLEAN="]
         command = [*as_modules_do, "-x", "c-header", "-c", header, "-o", made]
         if subprocess.run(command, capture_output=True, check=False).returncode:
             made.unlink(missing_ok=True)
@@ -187,7 +186,7 @@ def modules() -> list[Extension]:
             [str(path)],
             [*include, str(path.parent)],
             define_macros=[ONCE],
-            extra_compile_args=["-O1" if path.stem == FOR_PYTHON else "-O3", *FLAGS],
+            extra_compile_args=FLAGS,
         )
         for path in SOURCES
     ]
