@@ -12,6 +12,7 @@ from node.acl.selector import Selector
 from node.acl.service import Acl
 from node.acl.user import User
 from node.base.errors import CommandError
+from node.compiled.client_lines import client_line
 from node.registry.args import integer
 from node.registry.help import help_reply
 from node.registry.registry import Command, Table
@@ -19,7 +20,6 @@ from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, contain
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
 from node.session.call import Call
-from node.session.client_line import client_line
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS

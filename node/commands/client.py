@@ -11,6 +11,7 @@ from node.base.integers import INT64_MAX
 from node.clients.registry import Clients
 from node.commands.client_filters import NOT_POSITIVE_ID, Asked, chosen
 from node.commands.connection import NAME_REFUSED, check_attribute
+from node.compiled.client_lines import client_line, client_lines
 from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
@@ -19,7 +20,6 @@ from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, comm
 from node.resp.encode import OK, ONE, ZERO, error
 from node.resp.encode import integer as number
 from node.session.call import Call
-from node.session.client_line import client_line
 from node.session.session import ReplyMode, Session
 
 _FLAGS = NOSCRIPT | LOADING | STALE
@@ -74,10 +74,7 @@ def list_(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     """Describes open connections."""
     asked = Asked(call.session, acl, call.now_ms)
     listed = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
-    lines = [
-        client_line(session, call.now_ms, argv if session is call.session else None) for session in listed
-    ]
-    return call.reply.verbatim(b"".join(line + b"\n" for line in lines))
+    return call.reply.verbatim(client_lines(listed, call.now_ms, call.session, argv))
 
 
 # What a client says of itself

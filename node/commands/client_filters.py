@@ -15,9 +15,9 @@ from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.clients.registry import Clients
+from node.compiled.client_lines import FLAGS, capabilities, session_flags
 from node.config.kinds import INT_MAX
 from node.registry.args import SYNTAX, integer
-from node.session.client_line import FLAGS, capabilities, session_flags
 from node.session.session import Session
 
 Wanted = Callable[[Session], bool]
@@ -59,6 +59,8 @@ def chosen(
     """The clients that fit `words`, all when there are none. `skip_me` is whether that leaves out who asks,
     as long as SKIPME does not say; `not_an_id` is the error for what is not an id. Raises CommandError.
     """
+    if not words and not skip_me:
+        return list(clients.sessions.values())
     wanted: dict[bytes, Wanted] = {}
     ids: dict[bytes, dict[int, None]] = {}
     place = 0

@@ -95,14 +95,13 @@ cdef void _put_integer(Buffer* out, uint64_t value) noexcept nogil:
 def rows(list databases not None, list slots not None, dict counters not None, size_t samples, bint has_maps):
     """The reply of CLUSTER SLOT-STATS for `slots`. `counters` are arrays of 64-bit numbers by slot, by name."""
     cdef Buffer out
-    cdef const uint64_t[::1] view
     cdef (uint64_t*)[COUNTERS_MAX] counts
     cdef Py_ssize_t slot, at, count = 0
     cdef list heads = [b"$%d\r\n%b\r\n:" % (len(name), name) for name in map(str.encode, counters)]
     assert len(heads) <= COUNTERS_MAX
     for numbers in counters.values():
-        view = numbers
-        counts[count] = <uint64_t*> &view[0]
+        assert numbers.itemsize == sizeof(uint64_t)
+        counts[count] = <uint64_t*> <size_t> numbers.buffer_info()[0]
         count += 1
     head = b"\r\n" + (b"%%%d" % (count + 2) if has_maps else b"*%d" % (2 * count + 4)) + b"\r\n$9\r\nkey-count\r\n:"
     out.start, out.size, out.room = NULL, 0, 0

@@ -15,6 +15,7 @@ from node.acl.service import Acl
 from node.base.clock import Clock
 from node.clients.registry import Clients
 from node.compiled.accepting import Entrance
+from node.compiled.client_lines import client_line
 from node.compiled.plane import Plane
 from node.config import table as directives
 from node.config.config import Config
@@ -36,7 +37,6 @@ from node.server.listen import (
 from node.server.reactor import Reactor
 from node.server.tcp_ports import HANDSHAKE_TIMEOUT_S, Handshake, TcpPort
 from node.session.call import Call
-from node.session.client_line import client_line
 from node.session.held import HeldReplies
 from node.session.locality import is_local
 from node.session.session import Gone, Session

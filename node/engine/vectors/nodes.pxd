@@ -3,13 +3,12 @@
 from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 
-cdef extern from "../processor.h":
-    pass  # which distances.h includes
+cdef struct Products:  # of two vectors in each form: the loops of distances.h that suit this processor
+    float (*of_floats)(const float* one, const float* other, size_t count) noexcept nogil
+    int32_t (*of_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
+    uint32_t (*of_bits)(const uint64_t* one, const uint64_t* other, size_t words) noexcept nogil
 
-cdef extern from "distances.h" nogil:
-    float (*shoal_floats)(const float* one, const float* other, size_t count)
-    int32_t (*shoal_bytes)(const int8_t* one, const int8_t* other, size_t count)
-    uint32_t (*shoal_bits)(const uint64_t* one, const uint64_t* other, size_t words)
+cdef Products products
 
 
 cdef enum:
@@ -121,13 +120,13 @@ cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t p
         peak = (<const float*> (vector - sizeof(float)))[0]
         if point.peak == 0 or peak == 0:
             return 1
-        peak = 1 - (point.peak / <float> 127) * (peak / <float> 127) * shoal_bytes(
+        peak = 1 - (point.peak / <float> 127) * (peak / <float> 127) * products.of_bytes(
             <const int8_t*> point.vector, <const int8_t*> vector, graph.dimensions
         )
         return 0 if peak < 0 else 2 if peak > 2 else peak
     if graph.form == FLOATS:
-        return 1 - shoal_floats(<const float*> point.vector, <const float*> vector, graph.dimensions)
-    return <float> shoal_bits(
+        return 1 - products.of_floats(<const float*> point.vector, <const float*> vector, graph.dimensions)
+    return <float> products.of_bits(
         <const uint64_t*> point.vector, <const uint64_t*> vector, graph.vector_bytes >> 3
     ) * 2 / <float> graph.dimensions
 

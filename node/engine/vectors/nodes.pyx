@@ -15,11 +15,22 @@ Source: Redis 8's page on vector sets, and VEMB … RAW there, for the forms.
 """
 
 from libc.math cimport fabsf, roundf, sqrtf
-from libc.stdint cimport int8_t, uint32_t, uint64_t
+from libc.stdint cimport int8_t, int32_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
 from node.engine.memory cimport allocate, block_bytes, give_block, resized, take_block
+
+
+cdef extern from "../processor.h":
+    pass  # which distances.h includes
+
+cdef extern from "distances.h" nogil:
+    float (*shoal_floats)(const float* one, const float* other, size_t count) noexcept nogil
+    int32_t (*shoal_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
+    uint32_t (*shoal_bits)(const uint64_t* one, const uint64_t* other, size_t words) noexcept nogil
+
+products.of_floats, products.of_bytes, products.of_bits = shoal_floats, shoal_bytes, shoal_bits
 
 cdef enum:
     CHUNK_BYTES = 1 << 18
