@@ -162,7 +162,7 @@ class Debugger:
         changes: list[Change] = []
         with suppress(trio.BrokenResourceError):
             async for data in stream:
-                reader.feed(data)
+                reader.feed(bytes(data))
                 while told := reader.gets():
                     if told[0] == b"change":
                         changes.append((int(told[1]), told[2:]))
