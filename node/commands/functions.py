@@ -133,7 +133,7 @@ def function_list(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
         else:
             raise CommandError(b"ERR Unknown argument %b" % word)
     matches = None if pattern is None else compile_glob(pattern, nocase=True)
-    libraries = scripting.libraries.by_name.values()
+    libraries = () if scripting.loaded is None else scripting.libraries.by_name.values()  # starts no Lua
     return array(
         [_described(call, lib, with_code) for lib in libraries if matches is None or matches(lib.name)]
     )

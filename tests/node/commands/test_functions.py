@@ -42,6 +42,12 @@ def test_list(client: Any) -> None:
     assert stats[b"engines"] == {b"LUA": {b"libraries_count": 1, b"functions_count": 2}}
 
 
+def test_listing_no_libraries_starts_no_interpreter(client: Any) -> None:
+    """Every `ctl cluster check` asks, and the start would hold all clients for milliseconds."""
+    assert client.call("FUNCTION", "LIST", "WITHCODE") == []
+    assert b"used_memory_vm_functions:0\r\n" in client.call("INFO", "memory")
+
+
 def test_replace_and_delete(client: Any) -> None:
     client.call("FUNCTION", "LOAD", LIBRARY)
     assert client.error("FUNCTION", "LOAD", LIBRARY) == "ERR Library 'mine' already exists"
