@@ -25,6 +25,7 @@ from node.base.faults import Faults
 from node.base.guards import Guard, Guards
 from node.base.timers import Timers
 from node.clients.blocking import Blocking
+from node.clients.long_replies import LongReplies
 from node.clients.notifications import Notifications
 from node.clients.pubsub import PubSub
 from node.clients.pushes import Pushes
@@ -217,6 +218,7 @@ class Parts:
             self.after.watchers,
             self.reactor.before_flush,
         )
+        self.long_replies = LongReplies(self.clock, self.clients, self.timers)
         self.key_sizes = KeySizes(self.databases, self.clock, self.clients, self.timers)
 
     def _make_observers(self) -> None:
@@ -449,6 +451,7 @@ class Parts:
             self.pubsub,
             self.tracking,
             self.key_sizes,
+            self.long_replies,
             self.clients,
             self.config,
             self.accesses,

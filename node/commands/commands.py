@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+from collections.abc import Callable
 
 from node.base.errors import CommandError
+from node.clients.long_replies import LongReplies
 from node.registry.args import SYNTAX
-from node.registry.docs import command_docs, command_info, docs_by_name, in_category, key_flags
+from node.registry.docs import command_docs, command_info, in_category, key_flags
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag
 from node.registry.registry import Command, Table
@@ -14,6 +15,7 @@ from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
 from node.session.call import Call
+from node.session.session import Block
 from node.values.glob import compile_glob
 
 _FLAGS = LOADING | STALE
@@ -23,17 +25,29 @@ _UNORDERED = ("nondeterministic_output_order",)
 
 @command(
     b"COMMAND", arity=-1, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=(Table, LongReplies),
 )  # fmt: skip
-def command_(table: Table, call: Call, _argv: list[bytes]) -> bytes:
+def command_(table: Table, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
     """Describes all commands."""
-    return _described(tuple(table.commands.values()), call.reply)
+    return _of_all(table, replies, call, command_info, array)
 
 
-@lru_cache(maxsize=2)
-def _described(commands: tuple[Command, ...], encoder: Encoder) -> bytes:
-    """Kept for each version of the protocol: every client of a cluster asks when it connects."""
-    return array([command_info(each, encoder) for each in commands])
+def _of_all(
+    table: Table,
+    replies: LongReplies,
+    call: Call,
+    describe: Callable[[Command, Encoder], bytes],
+    join: Callable[[list[bytes]], bytes],
+) -> bytes | Block:
+    """Kept: a cluster's client asks for COMMAND when it connects, and redis-cli for the documentation."""
+    encoder, kept = call.reply, table.descriptions
+    name = (describe, encoder.version)
+    if name in kept:
+        return kept[name]
+    pieces = (describe(each, encoder) for each in list(table.commands.values()))
+    return replies.answer(
+        call.session, (id(kept), name), pieces, lambda made: kept.setdefault(name, join(made))
+    )
 
 
 @command(
@@ -47,29 +61,33 @@ def count(table: Table, _call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|INFO", arity=-2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
 )  # fmt: skip
-def info(table: Table, call: Call, argv: list[bytes]) -> bytes:
+def info(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Describes the named commands, or all."""
     if len(argv) == 2:
-        return command_(table, call, argv)
+        return command_(table, replies, call, argv)
     found = (table.find(name) for name in argv[2:])
     return array([command_info(each, call.reply) if each is not None else call.reply.null for each in found])
 
 
 @command(
     b"COMMAND|DOCS", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
 )  # fmt: skip
-def docs(table: Table, call: Call, argv: list[bytes]) -> bytes:
+def docs(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
     if len(argv) == 2:
-        version = call.reply.version
-        if version not in table.documentation:  # redis-cli asks each time it starts
-            table.documentation[version] = docs_by_name(table.commands.values(), call.reply)
-        return table.documentation[version]
+        encoder = call.reply  # a piece is the name and the documentation
+        return _of_all(
+            table, replies, call, _named_docs, lambda made: encoder.map([(each, b"") for each in made])
+        )
     found = [each for name in argv[2:] if (each := table.find(name)) is not None]
     return call.reply.map([(bulk(each.title), command_docs(each, call.reply)) for each in found])
+
+
+def _named_docs(described: Command, encoder: Encoder) -> bytes:
+    return bulk(described.title) + command_docs(described, encoder)
 
 
 @command(

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A session as CLIENT LIST, CLIENT INFO and the log show it: one line of `name=value` fields.
+"""A session as CLIENT LIST, CLIENT INFO and the log show it: one line of `name=value` fields. And which sessions are worth a look.
 
 These are the fields of Redis 7.2, in its order, with `watch`, `tot-cmds` and Valkey's `capa`. What Redis keeps in a fixed reply
 buffer (`rbs`, `rbp`, `obl`) is 0 here: all of a client's output is in the list that `oll` and `omem` describe.
@@ -76,20 +76,22 @@ cdef int _put_flags(session) except -1:
     return 0
 
 
-cdef bint _is_at_rest(transport) noexcept:
-    """Whether it is a connection that holds no input and no output, as most do."""
+cdef bint _is_at_rest(session) except -1:
+    """Whether its connection holds no input and no output, as most do."""
+    cdef object transport = session.transport
     return (
         is_a(transport, at.connection)
         and is_steady(transport)
         and read(transport, at.connection_partial) == Py_None
         and not is_true(transport, at.connection_queued)
+        and session.blocked is None
     )
 
 
 cdef int _put_line(session, int64_t now_ms, list argv) except -1:
     cdef object transport = session.transport, command = session.last_command, queue = session.queue
     cdef object subscriptions = session.subscriptions, watch = session.watch, tracked = session.tracked
-    cdef bint is_at_rest = _is_at_rest(transport) and session.blocked is None
+    cdef bint is_at_rest = _is_at_rest(session)
     cdef int64_t query_bytes = 0 if is_at_rest else transport.pending_bytes()
     cdef int64_t output_bytes = 0 if is_at_rest else transport.output_bytes()
     cdef int64_t argument_bytes = 0 if argv is None else sum([len(word) for word in argv])
@@ -124,6 +126,19 @@ cdef int _put_line(session, int64_t now_ms, list argv) except -1:
     _put_text(b" lib-ver=", session.lib_version)
     _put_number(b" tot-cmds=", session.total_commands)
     return 0
+
+
+def not_at_rest(sessions):
+    """Those that may hold input or output, and replicas. Most clients are idle, and asking each took milliseconds."""
+    return [session for session in sessions if session.is_replica or not _is_at_rest(session)]
+
+
+def count_seen(sessions, int64_t after_ms):
+    """How many have sent something since then."""
+    cdef Py_ssize_t count = 0
+    for session in sessions:
+        count += <int64_t> session.last_seen_ms > after_ms
+    return count
 
 
 def client_line(session, int64_t now_ms, list argv=None):

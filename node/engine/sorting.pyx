@@ -509,7 +509,13 @@ def _keys(argv):
     return found
 
 
-READ_KEYS = [key_at(1, RO | ACCESS), unknown_keys(RO | ACCESS, "The keys that patterns of BY and GET make of the elements.")]
+# As COMMAND INFO of Redis has them
+PATTERN_NOTES = (
+    "For the optional BY/GET keyword. It is marked 'unknown' because the key names derive from the content of the key we sort"
+)
+STORE_NOTES = "For the optional STORE keyword. It is marked 'unknown' because the keyword can appear anywhere in the argument array"
+
+READ_KEYS = [key_at(1, RO | ACCESS), unknown_keys(RO | ACCESS, PATTERN_NOTES)]
 OF_SORT = {
     "arity": -2, "group": "generic", "categories": ["set", "sortedset", "list", "dangerous"],
     "complexity": "O(N log N), N: elements; O(N) if they are left in their order",
@@ -517,8 +523,7 @@ OF_SORT = {
 
 compiled(
     whole(sort), b"SORT", "Returns the elements of a list, set or sorted set in order, or stores them.",
-    since="1.0.0", flags=WRITE | DENYOOM, find_keys=_keys,
-    keys=[*READ_KEYS, unknown_keys(OW | UPDATE, "The key behind STORE, which may stand anywhere among the options.")], **OF_SORT,
+    since="1.0.0", flags=WRITE | DENYOOM, find_keys=_keys, keys=[*READ_KEYS, unknown_keys(OW | UPDATE, STORE_NOTES)], **OF_SORT,
 )
 compiled(
     whole(sort_ro), b"SORT_RO", "Returns the elements of a list, set or sorted set in order.",

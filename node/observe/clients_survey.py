@@ -1,20 +1,21 @@
 """How much waits in the buffers of all clients: what INFO tells of them.
 
-Few clients are asked at once, at most ten times a second. To ask thousands would stop everybody whenever a
-dashboard looks, so they are asked a tenth at a time, ten times a second, and the sums of the last whole round
-are told.
+Up to some thousand clients are asked at once, at most ten times a second. To ask more would stop everybody
+whenever a dashboard looks, so they are asked a tenth at a time, ten times a second, and the sums of the last
+whole round are told.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from node.base.clock import Clock
+from node.compiled.client_lines import count_seen, not_at_rest
 from node.session.session import Session
 
-ASKED_AT_ONCE = 256
+ASKED_AT_ONCE = 2048
 _PARTS = 10
 _KEPT_MS = 100
 _ACTIVE_MS = 512  # as in redis-server
@@ -31,9 +32,9 @@ class Buffers:
     client_output: int = 0
     replica_output: int = 0
 
-    def add(self, sessions: Iterable[Session], now_ms: int) -> None:
-        for session in sessions:
-            self.active += now_ms - session.last_seen_ms < _ACTIVE_MS
+    def add(self, sessions: Collection[Session], now_ms: int) -> None:
+        self.active += count_seen(sessions, now_ms - _ACTIVE_MS)
+        for session in not_at_rest(sessions):
             transport = session.transport
             output = transport.output_bytes()
             self.longest_input = max(self.longest_input, transport.pending_bytes())

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from node.compiled.client_lines import not_at_rest
 from node.keyspace.database import Database
 from node.keyspace.sizes import deadlines_bytes, table_bytes
 from node.observe.memory import MemoryWatch
@@ -73,7 +74,7 @@ class MemoryReport:
     def figures(self) -> Figures:
         """Takes about a millisecond for each database with keys."""
         usage = self._watch.glance()
-        sessions = list(self._sessions())
+        sessions = not_at_rest(self._sessions())
         return Figures(
             peak=self._watch.peak_bytes,
             used=usage.used_bytes,

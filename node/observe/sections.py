@@ -10,7 +10,6 @@ import time
 import zlib
 from collections.abc import Callable, Mapping
 from functools import cache, lru_cache
-from pathlib import Path
 from typing import NamedTuple
 
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
@@ -91,15 +90,16 @@ def add_sections(info: Info, observed: Observed) -> None:
 
 @cache
 def _build_id() -> str:
-    """Tells one build of the compiled modules from another."""
-    files = sorted(Path(__file__).parents[1].glob("**/*.so"))
-    return f"{zlib.crc32(repr([file.stat().st_mtime_ns for file in files]).encode()):08x}"
+    """Tells one build of the engine from another."""
+    names = sorted(name for name in sys.modules if name.startswith("node.engine."))
+    times = [os.stat(sys.modules[name].__file__ or "").st_mtime_ns for name in names]
+    return f"{zlib.crc32(repr(times).encode()):08x}"
 
 
 def _server(config: Config, identity: Identity) -> Sources:
     return {
         **_PROGRAM,
-        "redis_build_id": _build_id,
+        "redis_build_id": _build_id(),
         "redis_mode": identity.mode,
         "server_mode": identity.mode,  # Valkey's name for it
         **_PLATFORM,

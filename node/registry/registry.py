@@ -134,12 +134,13 @@ class Table:
         self.by_slot = by_slot
         self.obeys: Callable[[], bool] | None = None  # asked only where commands have other names
         self.on_change: list[Callable[[], None]] = []
-        self.documentation: dict[int, bytes] = {}  # COMMAND DOCS by version of the protocol, once asked for
+        # The replies of COMMAND and COMMAND DOCS by their kind and the protocol's version, once asked for.
+        self.descriptions: dict[tuple[object, int], bytes] = {}
         self.prepare()
 
     def prepare(self) -> None:
         """Makes the look-up tables; to be called again when commands were added."""
-        self.documentation.clear()
+        self.descriptions = {}  # a reply that is under way goes into the old one
         self._all = list(self.walk())
         self._counts = [command.counts for command in self._all]
         commands = self.commands

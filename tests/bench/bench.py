@@ -101,8 +101,8 @@ class Server:
         return done.stdout.strip()
 
     def cpu_s(self) -> float:
-        threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")  # in nanoseconds, unlike `stat`
-        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
+        """By the clock that clock_getcpuclockid names, which also counts threads that have ended."""
+        return time.clock_gettime(~self.process.pid << 3 | 2)
 
     def rss_bytes(self) -> int:
         return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf(

@@ -52,7 +52,7 @@ FILLS = {
     "arrays": [(1000, "ARINSERT y:# " + " ".join(f"e{n}" for n in range(20)))],
     "array": [(100, "ARINSERT Y " + " ".join(["?100000"] * 100))],
     "counted": [(100, "PFADD p:# " + " ".join(["m?1000000"] * 100))],
-    "vectors": [(3000, f"VADD V VALUES 8{' ?100' * 8} m# EF 50")],
+    "vectors": [(3000, f'VADD V VALUES 8{" ?100" * 8} m# EF 50 SETATTR {{"a":?100}}')],
     "": [],
 }
 """Name → how many of which request make the data."""
@@ -64,6 +64,14 @@ strings  GETEX s:?1000 EX 100|SET s:?1000 {TEXT}|SETNX s:?1000 {TEXT}|SET s:?100
 strings  APPEND a:?1000 xy
 strings  MGET s:?1000 s:?1000 s:?1000 s:?1000 s:?1000|MSET s:?1000 1 s:?1000 2 s:?1000 3
 strings  LCS s:?1000 s:?1000 LEN
+strings  MSETEX 3 s:?1000 1 s:?1000 2 s:?1000 3 EX 100|DELEX s:?1000 IFEQ no|DELIFEQ s:?1000 no|DIGEST s:?1000
+strings  SET s:?1000 {TEXT} IFEQ {TEXT}|SET s:?1000 {TEXT} IFDNE 0123456789abcdef
+integers INCREX n:?1000 BYINT 2 UBOUND 100000 EX 100
+bits     BITOP DIFF b:d b:?100 b:?100|BITOP ONE b:d b:?100 b:?100 b:?100
+hashes   HGETEX h:?1000 EX 100 FIELDS 1 f?10|HSETEX h:?1000 EX 100 FIELDS 1 f?10 v
+hashes   HGETDEL h:?1000 FIELDS 1 f?10
+zsets    ZUNION 2 z:?1000 z:?1000 AGGREGATE COUNT
+places   GEOSEARCH G BYPOLYGON 4 10 10 20 10 20 20 10 20
 integers INCR n:?1000|INCRBY n:?1000 5|DECR n:?1000|INCRBYFLOAT n:?1000 0.5
 bits     SETBIT b:?100 ?8000 1|GETBIT b:?100 ?8000|BITCOUNT b:?100|BITPOS b:?100 0
 bits     BITOP AND b:d b:?100 b:?100
@@ -124,7 +132,7 @@ pending  XNACK X g FAIL IDS 1 ?5000-1|XACKDEL X g IDS 1 ?5000-1|XACKDEL X g ACKE
 pending  XDELEX X DELREF IDS 1 ?5000-1|XREADGROUP GROUP g d COUNT 1 CLAIM 0 STREAMS X >
 pending  XADD X DELREF MAXLEN 4000 * a 1 b {TEXT}
 counted  PFADD p:?100 m?1000000|PFCOUNT p:?100|PFMERGE d p:?100 p:?100
-vectors  VADD V VALUES 8{" ?100" * 8} m?5000|VSIM V VALUES 8{" ?100" * 8}|VSIM V ELE m?3000 FILTER .a>1
+vectors  VADD V VALUES 8{" ?100" * 8} m?5000|VSIM V VALUES 8{" ?100" * 8}|VSIM V ELE m?3000 FILTER .a>50
 vectors  VREM V m?3000|VISMEMBER V m?3000|VSETATTR V m?3000 {{}}|VGETATTR V m?3000|VEMB V m?3000|VCARD V
 vectors  VDIM V|VINFO V|VLINKS V m?3000|VRANDMEMBER V|VRANDMEMBER V 5|VRANGE V [m2 + 10
 strings  EVAL return{{redis.call('GET',KEYS[1]),redis.call('SET',KEYS[2],5)}} 2 s:?1000 s:?1000

@@ -127,3 +127,24 @@ def test_the_reply_of_command_is_well_formed(client):
             reader.feed(client.raw(*request_))
             assert reader.gets()
             assert not reader.has_data()
+
+
+@pytest.mark.parametrize("request_", [["COMMAND"], ["COMMAND", "DOCS"]])
+def test_the_first_description_of_all_is_made_in_slices_and_once_for_all_who_ask(
+    node, new_client, advance, request_
+):
+    first, gone, last = new_client(), new_client(), new_client()
+    assert [each.raw(*request_) for each in (first, gone, last)] == [None] * 3
+    node.clients.remove(gone.session)
+    slices = 0
+    while not first.transport.sent:
+        assert new_client().call("PING") == b"PONG"
+        advance(1)
+        node.timers.run_due(node.clock.now_ms)
+        slices += 1
+    assert slices > 1
+    assert gone.transport.sent == b""
+    assert first.transport.sent == last.transport.sent == first.raw(*request_)
+    node.table.prepare()  # forgets it
+    first.call("MULTI"), first.call(*request_)
+    assert first.raw("EXEC") == b"*1\r\n" + last.transport.sent

@@ -23,7 +23,7 @@ SCAN = next(spec.handler for spec in DECLARED if spec.name == b"SCAN")
 
 def scan(database: Database, cursor: int, count: int) -> tuple[int, list[bytes]]:
     """SCAN without the rest of a node."""
-    session = SimpleNamespace(from_primary=False)
+    session = SimpleNamespace(from_primary=False, rights=None, deny_blocking=False)
     call = SimpleNamespace(db=database, changes=Changes(), now_ms=0, reply=RESP2, session=session)
     reader = hiredis.Reader()
     reader.feed(SCAN(call, [b"SCAN", b"%d" % cursor, b"COUNT", b"%d" % count]))
