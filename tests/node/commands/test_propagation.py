@@ -390,6 +390,7 @@ def _same_time(a: bytes, b: bytes) -> bool:
 def test_replicas_are_told_what_redis_server_tells(client, told_by_redis, name):
     told: list[list[bytes]] = []
     client.node.after.sinks.append(lambda _db, words: told.append(list(words)))
+    client.call("CONFIG", "SET", "lazyfree-lazy-expire", "no", "lazyfree-lazy-server-del", "no")  # as there
     client.call("SET", "k", "hello")
     payload = client.call("DUMP", "k")
     client.call("DEL", "k")

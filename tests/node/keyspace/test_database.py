@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gossip.slots import key_slot
+from node.engine.disposal import EXPIRED, free_later
 from node.keyspace.changes import Changes, EventClass
 from node.keyspace.database import PARTITION_KEYS, Database, Policy
 
@@ -61,6 +62,7 @@ def test_put_clears_a_deadline(database):
 
 
 def test_a_key_expires_when_it_is_found_to_be_over(database, changes):
+    free_later(EXPIRED, later=True)  # the process has one setting, which other tests change
     put(database, b"a", deadline_ms=100)
     assert read(database, b"a", 99) == b"v"
     assert read(database, b"a", 100) is None
