@@ -200,7 +200,7 @@ def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client)
         asked.append(client)
         return len(client.transport.sent)
 
-    clients = [new_client() for _ in range(1000)]
+    clients = [new_client() for _ in range(3000)]
     for client in clients:
         client.transport.output_bytes = partial(output_bytes, client)
     clients[0].transport.sent = b"x" * 1000
@@ -211,9 +211,9 @@ def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client)
     for step in range(1, 11):
         for work in node.cron.every_round:
             work()
-        assert len(asked) <= 101 * step
+        assert len(asked) <= 301 * step
     told = info("clients", "memory")
-    assert told["Clients"]["connected_clients"] == "1000"  # with the one that asks
+    assert told["Clients"]["connected_clients"] == "3000"  # with the one that asks
     assert told["Clients"]["client_recent_max_output_buffer"] == "1000"
     assert (told["Memory"]["mem_clients_normal"], told["Memory"]["mem_clients_slaves"]) == ("1000", "50")
 

@@ -102,8 +102,8 @@ def test_a_note_takes_four_bytes_and_only_where_there_is_one():
     sizes = [table.record_bytes(key) for key in table]
     for key in list(table):
         table.set_note(key, 1)
-    assert sorted(sizes) == [24, 32]
-    assert {key: table.record_bytes(key) for key in table} == {b"k" * 10: 32, b"k" * 11: 32}
+    assert sorted(sizes) == [24, 28]
+    assert {key: table.record_bytes(key) for key in table} == {b"k" * 10: 28, b"k" * 11: 32}
 
 
 def test_each_key_is_drawn_with_the_same_chance():

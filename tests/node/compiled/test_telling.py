@@ -77,5 +77,5 @@ def test_random_sections_are_whole(new_peer: Any) -> None:
         told = peer.exchange([command([b"INFO", *rng.choices(names, k=rng.randrange(4))])])
         size, _, text = told.partition(b"\r\n")
         assert int(size[1:]) == len(text) - 2
-        titles = re.findall(rb"^# (\w+)", text, re.MULTILINE)
+        titles = re.findall(rb"^# ([\w ]+)", text, re.MULTILINE)
         assert len(titles) == len(set(titles))

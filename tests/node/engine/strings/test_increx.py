@@ -17,7 +17,7 @@ import pytest
         ("INCREX k PERSIST", ["SET k 6"]),
         ("INCREX k UBOUND 5", []),
         ("INCREX k UBOUND 5 SATURATE", ["SET k 5 KEEPTTL"]),
-        ("INCREX k EXAT 1", ["DEL k"]),
+        ("INCREX k EXAT 1", ["UNLINK k"]),
         ("INCREX new EXAT 1", []),
     ],
 )
