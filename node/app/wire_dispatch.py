@@ -40,6 +40,7 @@ def wire_serving(parts: Parts) -> None:
     parts.replication.on_data_replaced += [transactions.all_replaced, parts.tracking.invalidation.all_changed]
     parts.clients.on_pause.append(parts.replication.choose_expiry)
     parts.reactor.before_flush.append(parts.cron.stir)
+    parts.reactor.now_and_then.append(parts.cron.keep_up)
     parts.replication.on_role_change.append(parts.cron.stir)
     parts.cron.every_second.append(parts.server.tend)
     _follow_settings(parts)

@@ -9,8 +9,9 @@ Nor does trio have to say when the next request is there, which takes longer tha
 the clients' sockets and trio's together. It is trio's turn when one of its tasks has something to do, which is looked at
 whenever no client asks, and at the end of each slice of time.
 
-What Python does before and after turns though nothing asks for it (`begin`, and the settling that follows) is due 50
-milliseconds after the last time, or in each that begins while something waits `before_turn`.
+What Python does before and after turns though nothing asks for it (`begin`, and the settling that follows) is due 80
+milliseconds after the last time, and in each turn that begins while something waits `before_turn`. It is also due shortly before
+trio's next deadline, which `begin` may put off by doing the work itself.
 """
 
 cimport cython
@@ -45,7 +46,8 @@ cdef extern from "<poll.h>" nogil:
 
 cdef enum:
     EVENTS_MAX = 1024
-    BEGIN_MS = 50  # less than any node time-out that works: a primary that was stopped for so long must notice
+    BEGIN_MS = 80  # less than any node time-out that works: a primary that was stopped for so long must notice
+    AHEAD_MS = 24
 
 
 cdef timespec AT_ONCE
@@ -111,7 +113,7 @@ cdef class Turns:
             plane.is_unsettled = False
             if now_ms != self._told_ms:
                 self._told_ms = now_ms
-                if self._before_turn or not 0 <= now_ms - self._began_ms < BEGIN_MS:
+                if self._before_turn or self._is_due(now_ms - self._began_ms):
                     self._began_ms = now_ms
                     plane.is_unsettled = True  # it may change data, or tell clients something
                     self._begin()
@@ -138,6 +140,12 @@ cdef class Turns:
     def settled(self):
         """The last turn has ended."""
         self._end_turn()
+
+    cdef bint _is_due(self, int64_t since_ms) noexcept:
+        """Whether `begin` is, which was called so long ago."""
+        if not 0 <= since_ms < BEGIN_MS:
+            return True
+        return since_ms >= AHEAD_MS and 0 < self._due_ns - self._since_ns < AHEAD_MS * 1000000
 
     cdef int64_t _end_turn(self) noexcept:
         """What time it is, at which the next turn begins."""

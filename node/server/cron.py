@@ -1,10 +1,12 @@
 """Background work: expired keys and fields, what is left of emptied databases, rates, idle clients.
 
 A round of active expiry takes at most `expire_slice_s`, and what is left waits for the next round, so a
-million keys that end together delay nobody. When nothing is left the next is due when the next key is, so on
-an idle server a key is gone within 100 ms of its time.
+million keys that end together delay nobody. When nothing is left the next is due when the next key is, but
+keys that expire one after the other are gathered for 50 ms. So on an idle server a key is gone within 100 ms
+of its time.
 
-All else is done ten times a second while something happens, and once a second while nothing does.
+All else is done ten times a second while something happens, and once a second while nothing does. To wake a
+task costs more than most rounds, so while clients keep asking the reactor does them (`keep_up`).
 """
 
 from __future__ import annotations
@@ -27,6 +29,8 @@ FREE_SLICE_S = 0.001
 EFFORT_SLICE_S = 0.0005  # what each further step of active-expire-effort adds
 EXPIRE_BATCH = 32
 EXPIRE_PAUSE_MS = 4
+EXPIRE_GATHER_MS = 50
+EARLY = 0.25  # of a round: so much sooner the reactor may do it
 
 
 class Cron:
@@ -56,6 +60,7 @@ class Cron:
         self.every_round: list[Callable[[], None]] = []
         self.every_second: list[Callable[[], None]] = []
         self.due_in_s: list[Callable[[], float]] = []  # when parts need a round, though nothing happens
+        self._gather_until_ms = 0  # the task is woken no sooner for keys
         # Times of trio's clock
         self._next_round_s = 0.0
         self._next_second_s = 0.0
@@ -74,27 +79,40 @@ class Cron:
             if self._sleep is not None:
                 self._sleep.deadline = min(self._sleep.deadline, self._next_round_s)
 
+    def keep_up(self) -> None:
+        """Does a round that is nearly due, in place of the task. Called before a turn that will be settled."""
+        if self._sleep is None or self.paused:
+            return
+        if trio.current_time() >= self._next_round_s - EARLY * self.round_ms / 1000:
+            more = self._work(is_round=True)
+            self._rests = True
+            self._sleep.deadline = trio.current_time() + self._wait_s(more)
+
     async def run(self) -> None:
         """The task; runs until cancelled."""
         while True:
             if self.paused:
                 await trio.sleep(self.round_ms / 1000)
                 continue
-            start_s = time.monotonic()
-            more = self.expire(self.expire_slice_s)
-            took_ms = (time.monotonic() - start_s) * 1000
-            for hear in self.on_expired:
-                hear(took_ms)
-            more |= self._disposal.work(FREE_SLICE_S)
             is_round = trio.current_time() >= self._next_round_s
-            if is_round:
-                self._round()
+            more = self._work(is_round)
             self._settle()
             self._rests |= is_round
-            wait_s = EXPIRE_PAUSE_MS / 1000 if more else self._idle_s()
-            with trio.move_on_after(max(0.0, wait_s)) as self._sleep:
+            with trio.move_on_after(self._wait_s(more)) as self._sleep:
                 await trio.sleep_forever()
             self._sleep = None
+
+    def _work(self, is_round: bool) -> bool:
+        """Whether some is left."""
+        start_s = time.monotonic()
+        more = self.expire(self.expire_slice_s)
+        took_ms = (time.monotonic() - start_s) * 1000
+        for hear in self.on_expired:
+            hear(took_ms)
+        more |= self._disposal.work(FREE_SLICE_S)
+        if is_round:
+            self._round()
+        return more
 
     def _round(self) -> None:
         self._rests = False
@@ -109,15 +127,18 @@ class Cron:
         due_s = now_s + max(self.round_ms / 1000, min((due() for due in self.due_in_s), default=math.inf))
         self._next_round_s = min(self._next_second_s, due_s)
 
-    def _idle_s(self) -> float:
-        wait_s = self._next_round_s - trio.current_time()
+    def _wait_s(self, more: bool) -> float:
+        if more:
+            return EXPIRE_PAUSE_MS / 1000
+        wait_s = max(0.0, self._next_round_s - trio.current_time())
         now_ms = self._clock.update()
         if not self._policy.expires or not self._policy.active_expiry:
             return wait_s
-        for database in self._databases:
+        least_ms = min(EXPIRE_GATHER_MS, max(EXPIRE_PAUSE_MS, self._gather_until_ms - now_ms))
+        for database in [each for each in self._databases if each.count]:
             for due_ms in (database.deadlines.next_ms(), database.field_deadlines.next_ms()):
                 if due_ms is not None:
-                    wait_s = min(wait_s, max(EXPIRE_PAUSE_MS, due_ms - now_ms) / 1000)
+                    wait_s = min(wait_s, max(least_ms, due_ms - now_ms) / 1000)
         return wait_s
 
     def expire(self, slice_s: float) -> bool:
@@ -141,7 +162,8 @@ class Cron:
     def _expire_until(self, end_s: float) -> bool:
         now_ms = self._clock.update()
         for database in self._databases:
-            while _expire_some(database, now_ms):
+            while database.count and _expire_some(database, now_ms):
+                self._gather_until_ms = now_ms + EXPIRE_GATHER_MS
                 self._apply_expired()
                 if time.monotonic() > end_s:
                     self._stats.expire_cycles_cut += 1

@@ -55,7 +55,7 @@ class Source(Protocol):
 
 
 class Reactor:
-    """`before_turn` is called first in every turn, and `now_and_then` when 50 ms have passed; `before_flush`
+    """`before_turn` is called first in every turn, and `now_and_then` when 80 ms have passed; `before_flush`
     runs before replies leave.
     """
 

@@ -46,6 +46,9 @@ SET k v NX EX 100
 SET gone v PXAT 1
 GET gone
 SET gone v EXAT 1
+SET gone v
+SET gone w PXAT 1 GET
+DBSIZE
 EXISTS gone
 SET k v KEEPTTL KEEPTTL
 SET k v EX 100 EX 200

@@ -85,7 +85,11 @@ cdef int _set_with_options(Request request) noexcept nogil:
         return 0 if options.get else request.reply_null()
     if options.ttl == KEEPTTL and found == FOUND and key.record[0] & TIMED:
         kept_ms = deadline_of(key.record)
-    if deadline_ms:
+    if deadline_ms and request.is_over(deadline_ms):
+        if key.record != NULL:
+            request.remove(&key)
+            retell_lazy_removal(request, &key, EXPIRED)
+    elif deadline_ms:
         store_expiring(request, &key, 2, deadline_ms)
     else:
         store_string(request, &key, 2)

@@ -81,3 +81,37 @@ async def test_keys_expire_in_time_while_nothing_happens(
     assert node.databases[0].count == 1
     await trio.sleep(0.01)
     assert node.databases[0].count == 0
+
+
+async def test_while_clients_keep_asking_the_task_sleeps(
+    node: Node, rounds: list[float], autojump_clock: MockClock
+) -> None:
+    tasks: list[trio.lowlevel.Task] = []
+    node.cron.every_round.append(lambda: tasks.append(trio.lowlevel.current_task()))
+    for _ in range(45):
+        node.cron.keep_up()
+        node.reactor.settle()
+        await trio.sleep(0.02)
+    assert rounds == pytest.approx([0.08 * number for number in range(12)])
+    assert set(tasks) == {trio.lowlevel.current_task()}
+    await trio.sleep(0.09)
+    assert rounds[12:] == pytest.approx([0.98]), "the last request is followed by a round, too"
+
+
+async def test_keys_that_expire_one_after_the_other_are_gathered(
+    node: Node, rounds: list[float], client: Any, autojump_clock: MockClock
+) -> None:
+    start_ms, passes = node.clock.now_ms, []
+
+    def update() -> int:
+        node.clock.now_ms = start_ms + round(trio.current_time() * 1000)
+        return node.clock.now_ms
+
+    node.clock.update = update  # type: ignore[method-assign]
+    node.cron.on_expired.append(passes.append)
+    for ms in range(1, 501):
+        client.call("PSETEX", ms, ms, "x")
+    node.reactor.settle()
+    await trio.sleep(0.56)
+    assert node.databases[0].count == 0
+    assert len(passes) <= 11
