@@ -4,6 +4,7 @@ from typing import Any
 def by_taker(
     encoded: bytes, of_one_key: dict[bytes, Any], takers: dict[int, Any]
 ) -> list[tuple[Any, Any]]: ...
+def encoded_bytes(requests: list[list[bytes]]) -> int: ...
 def run_ordinary(
     requests: list[list[bytes]],
     of_one_key: dict[bytes, Any],

@@ -57,6 +57,26 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
     return found
 
 
+def encoded_bytes(list requests not None):
+    """How many they took on the wire."""
+    cdef size_t total = 0
+    cdef list argv
+    cdef bytes word
+    for argv in requests:
+        total += _head_bytes(len(argv))
+        for word in argv:
+            total += _head_bytes(PyBytes_GET_SIZE(word)) + PyBytes_GET_SIZE(word) + 2
+    return total
+
+
+cdef inline size_t _head_bytes(size_t number) noexcept:
+    cdef size_t size = 4
+    while number >= 10:
+        number //= 10
+        size += 1
+    return size
+
+
 def run_ordinary(list requests not None, dict of_one_key not None, bytearray served not None, call, propagate):
     """Runs requests in the database of `call`, up to the first that is not for the engine, of a slot that is not `served`, or
     refused: that one has changed nothing. Returns how many have run.

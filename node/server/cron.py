@@ -80,7 +80,7 @@ class Cron:
                 self._sleep.deadline = min(self._sleep.deadline, self._next_round_s)
 
     def keep_up(self) -> None:
-        """Does a round that is nearly due, in place of the task. Called before a turn that will be settled."""
+        """Does a round that is nearly due, in place of the task. For a turn that will be settled."""
         if self._sleep is None or self.paused:
             return
         if trio.current_time() >= self._next_round_s - EARLY * self.round_ms / 1000:

@@ -23,11 +23,11 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from node.base.integers import parse_integer
+from node.compiled.slot_runs import encoded_bytes
 from node.observe.stats import Stats
 from node.session.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
-from node.slot_migration.snapshot import encode
 from node.slot_migration.staging import Staging, StagingError
 
 DELETE_BATCH = 128
@@ -71,7 +71,7 @@ class Import:
     def take(self, argv: list[bytes]) -> bool:
         """A request on the link; it is always ours."""
         self.heard_ms = self._node.now_ms()
-        self._count(len(encode(tuple(argv))))
+        self._count(encoded_bytes([argv]))
         if argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS":
             self._heard(argv[2].upper(), argv[3:])
         elif not self.job.ended and self.job.state is not State.CLEANING_UP:
@@ -88,7 +88,7 @@ class Import:
             return 0
         self.heard_ms = self._node.now_ms()
         done = self.staging.apply_ordinary(self._session, requests)
-        self._count(sum(map(len, map(encode, map(tuple, requests[:done])))))
+        self._count(encoded_bytes(requests[:done]))
         return done
 
     def _apply(self, argv: list[bytes]) -> None:

@@ -1,35 +1,22 @@
-"""Shoal beside both peers in one run: the Redis and the Valkey that `make peers` installs.
-
-Where SHOAL_BENCH_PEER names a server, or those are not installed, there is one peer: that of peer.py.
-"""
+"""Shoal beside all its peers (peer.py) in one run."""
 
 from __future__ import annotations
 
-import os
 import random
 import socket
-import subprocess
 from collections.abc import Mapping
 
-from peer import PEER, SHOAL, find
+from peer import PEERS, SHOAL, peer_version
 
 
 def peers() -> dict[str, str]:
     """The path of each, by its name as people write it: `valkey 9.1.0`."""
-    newest = [path for name in ("redis-8/redis-server", "valkey-9/valkey-server") if (path := find(name))]
-    paths = PEER if os.environ.get("SHOAL_BENCH_PEER") or not newest else newest
-    return {_name(path): path for path in paths}
+    return {peer_version(path): path for path in PEERS}
 
 
 def lineup() -> dict[str, list[str]]:
     """The command of each server by its name; the first is `shoal`."""
     return {"shoal": SHOAL, **{name: [path] for name, path in peers().items()}}
-
-
-def _name(path: str) -> str:
-    told = subprocess.run([path, "--version"], capture_output=True, text=True, check=True).stdout
-    name, _, rest = told.partition(" server v=")
-    return f"{name.split()[0].lower()} {rest.split()[0]}"
 
 
 def best_peer(figures: Mapping[str, float]) -> str:

@@ -1,4 +1,4 @@
-"""Shoal and its peers (peer.py), running at the same time, and the CPU that each takes for the same work.
+"""Shoal and its peers (lineup.py), running at the same time, and the CPU that each takes for the same work.
 
 The speed of a shared machine changes from one tenth of a second to the next. So work is cut into short steps,
 and each server takes a step before any takes the next: what slows one down slows all.
@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import hiredis
 from bench import Server, encode
-from peer import PEERS, SHOAL, peer_version
+from lineup import lineup, peers
 
 Step = TypeVar("Step")
 
@@ -66,7 +66,7 @@ def running(cpu: str | None, *options: str) -> Iterator[list[Server]]:
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-"))
         servers = []
-        for name, command in [("shoal", SHOAL), *((peer_version(peer), [peer]) for peer in PEERS)]:
+        for name, command in lineup().items():
             servers.append(Server(name, command, directory, cpu, False, *options))
             stack.callback(servers[-1].stop)
         if cpu is not None:
@@ -90,12 +90,12 @@ def against_quicker(rounds: Sequence[Sequence[float]]) -> tuple[float, float, fl
     """Of rounds with Shoal's figure and the peers': the medians of Shoal's, of the quicker peer's, and of
     their ratios.
     """
-    ours, *peers = zip(*rounds, strict=True)
-    theirs = min(peers, key=statistics.median)
+    ours, *others = zip(*rounds, strict=True)
+    theirs = min(others, key=statistics.median)
     ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
     return statistics.median(ours), statistics.median(theirs), statistics.median(ratios)
 
 
 def peers_named() -> str:
-    names = " and ".join(map(peer_version, PEERS))
-    return f"the quicker of {names}" if len(PEERS) > 1 else names
+    names = list(peers())
+    return f"the quicker of {' and '.join(names)}" if len(names) > 1 else names[0]

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from gossip.slots import SlotSet, key_slot
+from node.compiled.slot_runs import encoded_bytes
 from node.rdb.primitives import FieldExpiry
 from node.resp.encode import command
 from node.slot_migration.feed import Feed
@@ -33,3 +34,8 @@ def test_commands_in_a_row_are_fed_as_they_are_one_by_one(node: Any, reader: Fie
     for tag in (b"a", b"b"):
         assert b"".join(fed[True, tag]) == b"".join(fed[False, tag]) != b""
         assert (b"IDMP" in b"".join(fed[True, tag])) == (reader is FieldExpiry.REDIS)
+
+
+def test_the_size_of_requests_is_that_on_the_wire() -> None:
+    requests = [[b"x" * size] * count for size in (0, 9, 10, 99, 100, 1000) for count in (1, 9, 10)]
+    assert encoded_bytes(requests) == len(b"".join(map(command, requests)))
