@@ -21,7 +21,7 @@ help:
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
-	@echo "make bench        one node beside valkey-server or redis-server: rates, CPU per command, memory per key"
+	@echo "make bench        one node beside Valkey and Redis: rates, memory per key, the CPU of every command"
 	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it"
 	@echo "make wheel        build a wheel with the compiled data plane, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
@@ -130,6 +130,7 @@ format: $(VENV)/installed-for-tests
 
 bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/bench.py
+	@$(BIN)/python tests/bench/commands.py --table
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py
