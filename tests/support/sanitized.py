@@ -54,7 +54,7 @@ class Sanitized:
             self._compile(name)
 
     def _compile(self, name: str) -> None:
-        source = self._packages / f"{name}.c"
+        source = self._packages / COMPILED / f"{name}.c"
         library = self._packages / COMPILED / (name + sysconfig.get_config_var("EXT_SUFFIX"))
         _output(sys.executable, "-m", "cython", str(COMPILED / f"{name}.pyx"), "-o", str(source))
         flags = ["-shared", "-fPIC", "-O1", "-g", "-w", f"-fsanitize={self._sanitizer}"]

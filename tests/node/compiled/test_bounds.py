@@ -12,9 +12,11 @@ from sanitized import COMPILED, ROOT, Sanitized
 
 @pytest.mark.slow
 def test_all_tests_of_compiled_modules_under_address_sanitizer(tmp_path: Path) -> None:
-    modules = [path.stem for path in (ROOT / COMPILED).glob("*.pyx")]
+    sources = (ROOT / COMPILED).glob("**/*.pyx")
+    modules = [str(path.relative_to(ROOT / COMPILED).with_suffix("")) for path in sources]
+    folders = [str(ROOT / "tests/node" / name) for name in ("compiled", "scripting")]
     sanitized = Sanitized(tmp_path, "address", modules)
-    words = ("-m", "pytest", "-p", "no:cacheprovider", "-m", "not slow", str(Path(__file__).parent))
+    words = ("-m", "pytest", "-p", "no:cacheprovider", "-m", "not slow", *folders)
     tests = sanitized.start(*words, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     output, _ = tests.communicate()
     assert sanitized.reports() == ""

@@ -146,6 +146,26 @@ def test_cyclic_and_deep_replies(client: Any) -> None:
     assert run(client, "return 1") == 1
 
 
+@pytest.mark.usefixtures("little_lua_memory")
+@pytest.mark.parametrize("use", ["t", "cjson.encode(t)", "cmsgpack.pack(t)"])
+def test_a_table_that_stands_in_others_many_times_ends_with_the_memory(client: Any, use: str) -> None:
+    """Written out, it would take 10 ** 15 times its size."""
+    script = f"local t = {{'x'}} for i = 1, 15 do t = {{t, t, t, t, t, t, t, t, t, t}} end return {use}"
+    assert "not enough memory" in client.error("EVAL", script, 0)
+    assert run(client, "return {1}") == [1]
+
+
+@pytest.mark.parametrize(
+    "attempt",
+    [
+        "cjson.decode_max_depth(2 ^ 31 - 1) return cjson.decode(string.rep('[', 1e6))",
+        "cjson.encode_max_depth(2 ^ 31 - 1) local t = {} t.t = t return cjson.encode(t)",
+    ],
+)
+def test_json_is_no_deeper_than_the_stack_whatever_its_options(client: Any, attempt: str) -> None:
+    assert "nest" in client.error("EVAL", attempt, 0)
+
+
 def test_deep_recursion(client: Any) -> None:
     assert "stack overflow" in client.error("EVAL", "local function f() return 1 + f() end return f()", 0)
     nested = "local function f() return pcall(f) end return {f()}"
