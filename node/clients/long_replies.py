@@ -1,4 +1,4 @@
-"""Replies that take long to put together, and are kept: made in slices, between which others are served."""
+"""Replies that take long to put together: made in slices, between which others are served."""
 
 from __future__ import annotations
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
+from node.clients.long_replies import LongReplies
 from node.clients.registry import Clients
 from node.commands.client_filters import NOT_POSITIVE_ID, Asked, chosen
 from node.commands.connection import NAME_REFUSED, check_attribute
-from node.compiled.client_lines import client_line, client_lines
+from node.compiled.client_lines import LISTED_AT_ONCE, client_line, client_lines
 from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
@@ -20,7 +21,7 @@ from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, comm
 from node.resp.encode import OK, ONE, ZERO, error
 from node.resp.encode import integer as number
 from node.session.call import Call
-from node.session.session import ReplyMode, Session
+from node.session.session import Block, ReplyMode, Session
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS
@@ -68,13 +69,20 @@ def info(call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|LIST", arity=-2, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity=_OVER_CLIENTS, tips=("nondeterministic_output",), needs=(Clients, Acl),
+    complexity=_OVER_CLIENTS, tips=("nondeterministic_output",), needs=(Clients, Acl, LongReplies),
 )  # fmt: skip
-def list_(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Describes open connections."""
     asked = Asked(call.session, acl, call.now_ms)
     listed = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
-    return call.reply.verbatim(client_lines(listed, call.now_ms, call.session, argv))
+    caller, now_ms, verbatim = call.session, call.now_ms, call.reply.verbatim
+    if len(listed) <= LISTED_AT_ONCE:
+        return verbatim(client_lines(listed, now_ms, caller, argv))
+    own = client_line(caller, now_ms, argv)  # before it waits
+    lines = (
+        own if each is caller else client_line(each, now_ms) for each in listed if each.id in clients.sessions
+    )
+    return replies.answer(caller, caller, lines, lambda made: verbatim(b"\n".join([*made, b""])))
 
 
 # What a client says of itself

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from node.base.errors import CommandError
+from node.clients.long_replies import LongReplies
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import slot_argument
 from node.compiled.slot_stats import key_counts, memory_bytes, rows
@@ -20,8 +21,10 @@ from node.observe.slot_counters import COUNTED, SlotCounters
 from node.registry.args import SYNTAX, bounded
 from node.registry.spec import LOADING, STALE, command
 from node.session.call import Call
+from node.session.session import Block
 
 MAX_LIMIT = 16384
+SLOTS_AT_ONCE = 512
 SAMPLED_KEYS_MAX = 16
 SAMPLED_KEYS_ALL = 16384
 """At most so many keys of all slots of a request are looked at, and at least one of each slot."""
@@ -30,13 +33,15 @@ SAMPLED_KEYS_ALL = 16384
 @command(
     b"CLUSTER|SLOT-STATS", arity=-4, group="cluster", since="8.2.0", flags=LOADING | STALE,
     complexity="O(N), N: slots; O(N log N) with ORDERBY",
-    tips=["nondeterministic_output", "request_policy:all_shards"], needs=(ClusterAccess, SlotCounters),
+    tips=["nondeterministic_output", "request_policy:all_shards"],
+    needs=(ClusterAccess, SlotCounters, LongReplies),
 )  # fmt: skip
-def slot_stats(access: ClusterAccess, counters: SlotCounters, call: Call, argv: list[bytes]) -> bytes:
+def slot_stats(
+    access: ClusterAccess, counters: SlotCounters, replies: LongReplies, call: Call, argv: list[bytes]
+) -> bytes | Block:
     """Returns an array of slot usage statistics for slots assigned to the current node."""
     mine = access.cluster.core.state.my_primary
     owned = list(mine.slots) if mine is not None else []
-    databases = [database.slots for database in call.databases if database.count]
     form = argv[2].upper()
     if form == b"SLOTSRANGE" and len(argv) == 5:
         first, last = slot_argument(argv[3]), slot_argument(argv[4])
@@ -44,14 +49,28 @@ def slot_stats(access: ClusterAccess, counters: SlotCounters, call: Call, argv: 
             raise CommandError(b"ERR Start slot number %d is greater than end slot number %d" % (first, last))
         wanted = [slot for slot in owned if first <= slot <= last]
     elif form == b"ORDERBY":
-        values = _metric(databases, counters, argv[3].lower().decode("latin-1"), _samples(len(owned)))
+        values = _metric(_filled(call), counters, argv[3].lower().decode("latin-1"), _samples(len(owned)))
         limit, descending = _order(argv)
         wanted = (
             sorted(owned, key=values.__getitem__, reverse=descending)[:limit] if values else owned[:limit]
         )
     else:
         raise CommandError(SYNTAX)
-    return rows(databases, wanted, counters.totals or {}, _samples(len(wanted)), call.reply.version == 3)
+    samples, has_maps = _samples(len(wanted)), call.reply.version == 3
+
+    def reply(slots: list[int]) -> bytes:
+        return rows(_filled(call), slots, counters.totals or {}, samples, has_maps)
+
+    if len(wanted) <= SLOTS_AT_ONCE:
+        return reply(wanted)
+    parts = (wanted[at : at + SLOTS_AT_ONCE] for at in range(0, len(wanted), SLOTS_AT_ONCE))
+    pieces = (reply(part).partition(b"\r\n")[2] for part in parts)  # each without its head
+    head = b"*%d\r\n" % len(wanted)
+    return replies.answer(call.session, call.session, pieces, lambda made: b"".join([head, *made]))
+
+
+def _filled(call: Call) -> list[Slots]:
+    return [database.slots for database in call.databases if database.count]
 
 
 def _metric(databases: list[Slots], counters: SlotCounters, name: str, samples: int) -> Sequence[int]:

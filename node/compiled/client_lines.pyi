@@ -4,6 +4,7 @@ from typing import TypeVar
 _Session = TypeVar("_Session")
 
 FLAGS: bytes
+LISTED_AT_ONCE: int
 
 def client_line(session: object, now_ms: int, argv: list[bytes] | None = None) -> bytes: ...
 def client_lines(sessions: Sequence[object], now_ms: int, caller: object, argv: list[bytes]) -> bytes: ...

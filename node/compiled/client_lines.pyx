@@ -21,6 +21,9 @@ import sys
 FLAGS = b"bcdeirtuxABEIMNOPRSTU"
 """The letters that `flags` may have, here or at Redis and Valkey."""
 
+LISTED_AT_ONCE = 400
+"""More clients than these take a millisecond: CLIENT LIST lets others be served between them."""
+
 cdef enum:
     DIGITS_MAX = 20
     SESSION_BYTES = 1500  # what a connection with nothing to read or send takes (session, call, connection, parser), measured

@@ -5,6 +5,7 @@ The handlers are those of `node.commands`. They look and change nothing, so they
 Python need, as those of sessions.pyx do.
 """
 
+from node.compiled.accepting cimport Entrance
 from node.compiled.info cimport write_text
 from node.compiled.natives cimport declare
 from node.compiled.plane cimport Plane
@@ -13,8 +14,10 @@ from node.compiled.request cimport PASS
 from node.compiled.sessions cimport begin_in_python, run
 from node.engine.buffer cimport Buffer
 
+from node.compiled.client_lines import LISTED_AT_ONCE
+
 _NAMES = (
-    b"CLIENT|INFO", b"CLIENT|LIST", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES", b"CLUSTER|SHARDS",
+    b"CLIENT|INFO", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES", b"CLUSTER|SHARDS",
     b"CLUSTER|SLOTS", b"CONFIG|GET", b"MEMORY|STATS", b"ROLE", b"SLOWLOG|GET", b"SLOWLOG|LEN",
 )
 
@@ -42,9 +45,14 @@ cdef int info(Plane plane) except -2:
     return plane.reply(b"\r\n", 2)
 
 
+cdef int client_list(Plane plane) except -2:
+    return PASS if len((<Entrance> plane.entrance)._sessions) > LISTED_AT_ONCE else run(plane)
+
+
 def install(Plane plane not None, info_) -> None:
     """`info_` is the node's `Info`."""
     plane.info = info_
     for name in _NAMES:
         declare(plane, name, run).is_of_session = True
+    declare(plane, b"CLIENT|LIST", client_list).is_of_session = True
     declare(plane, b"INFO", info).is_of_session = True

@@ -98,9 +98,11 @@ class Cron:
             more = self._work(is_round)
             self._settle()
             self._rests |= is_round
-            with trio.move_on_after(self._wait_s(more)) as self._sleep:
-                await trio.sleep_forever()
-            self._sleep = None
+            try:
+                with trio.move_on_after(self._wait_s(more)) as self._sleep:
+                    await trio.sleep_forever()
+            finally:
+                self._sleep = None
 
     def _work(self, is_round: bool) -> bool:
         """Whether some is left."""

@@ -222,3 +222,18 @@ class TestPause:
         pause = node.clients.paused()
         assert pause.until_ms == node.clock.now_ms + 1000
         assert not pause.all_commands
+
+
+def test_a_list_of_many_clients_is_made_in_slices(node, client, new_client, advance):
+    others = [new_client() for _ in range(1000)]
+    assert client.raw("CLIENT", "LIST") is None
+    node.clients.remove(others.pop().session)
+    while not client.transport.sent:
+        assert others[0].call("PING") == b"PONG"
+        advance(1)
+        node.timers.run_due(node.clock.now_ms)
+    size, _, text = client.transport.sent.partition(b"\r\n")
+    assert int(size[1:]) == len(text) - 2
+    lines = text[:-2].splitlines()
+    assert [line.split()[0] for line in lines] == [b"id=%d" % each.session.id for each in (client, *others)]
+    assert b" flags=N " in lines[0]
