@@ -7,14 +7,11 @@ from typing import Any
 
 import click
 
-from ctl.commands.changing import Terms, carry_out, run_options
-from ctl.commands.common import Verb, confirm, run
+from ctl.commands.changing import Terms, ask_and_run, run_options
+from ctl.commands.common import Verb
 from ctl.errors import UsageError
-from ctl.execute.change import run_change
-from ctl.plan.change import Change, check_current
+from ctl.plan.change import Change
 from ctl.plan.change_file import parse
-from ctl.render.change import print_plan
-from ctl.render.console import stderr
 
 
 @click.command("apply", cls=Verb, example="ctl cluster apply plan.json")
@@ -26,16 +23,7 @@ def command(plan: Path, **options: Any) -> None:
     The plan is refused, and nothing changed, if it was made for another cluster, if members, roles or slots
     have changed since, or if the file is damaged or of another version.
     """
-    carry_out_plan(read_plan(plan), Terms.of(options))
-
-
-def carry_out_plan(change: Change, terms: Terms) -> None:
-    """The verb, of a cluster and of sentinels. Raises CtlError."""
-    check_current(change, run(terms.place.look))
-    if not terms.as_json:
-        print_plan(stderr(), change)
-    confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
-    carry_out(terms, lambda on_event: run_change(terms.place, change, on_event))
+    ask_and_run(read_plan(plan), Terms.of(options))
 
 
 def read_plan(path: Path) -> Change:

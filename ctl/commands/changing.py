@@ -23,10 +23,11 @@ from ctl.commands.common import (
 from ctl.commands.pages import html_option, refuse_unwritable, write_pages
 from ctl.commands.sentinels import sentinel_target, watch_options
 from ctl.errors import CtlError
-from ctl.execute.change import Result, Where, run_change
+from ctl.execute.change import Result, Where, check_may_begin, run_change
 from ctl.execute.estimate import costs_of
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
+from ctl.execute.journal import at_work, unfinished
 from ctl.execute.sentinel.gather import Watch
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
@@ -165,10 +166,19 @@ def propose(terms: Terms, change: Change) -> None:
     elif terms.dry_run or terms.out is not None:
         _show_only(change, terms)
     else:
-        if not terms.as_json:
-            print_plan(stderr(), change)
-        confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
-        carry_out(terms, lambda on_event: run_change(terms.place, change, on_event))
+        ask_and_run(change, terms)
+
+
+def ask_and_run(change: Change, terms: Terms) -> None:
+    """Nobody is asked about a change that would be refused. Raises CtlError."""
+    snapshot = run(terms.place.look)
+    # A change that is still running is left to the lock, which knows who runs it.
+    stopped = [each for each in unfinished(terms.place.journals, snapshot) if not at_work(each)]
+    check_may_begin(change, snapshot, stopped)
+    if not terms.as_json:
+        print_plan(stderr(), change)
+    confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
+    carry_out(terms, lambda on_event: run_change(terms.place, change, on_event))
 
 
 async def build(

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from ctl.commands.common import (
     ENDS,
@@ -79,6 +80,9 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     exist in both are listed and not touched, unless --replace or --skip-existing is given.
     """
     as_json = options["as_json"]
+    typed = click.get_current_context().get_parameter_source("pause") == ParameterSource.COMMANDLINE
+    if typed and not options["cutover"] and not as_json:  # no error: earlier versions accepted it
+        say("warning: --pause has no effect without --cutover", err=True)
     if options["reopen"]:
         _reopen(source, dry_run=dry_run, options=options)
         return

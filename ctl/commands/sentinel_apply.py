@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.apply import carry_out_plan, read_plan
-from ctl.commands.changing import Terms, watched_run_options
+from ctl.commands.apply import read_plan
+from ctl.commands.changing import Terms, ask_and_run, watched_run_options
 from ctl.commands.common import Verb
 
 
@@ -21,4 +21,4 @@ def command(plan: Path, **options: Any) -> None:
     The plan is refused, and nothing changed, if it was made for other sentinels, if servers, sentinels or
     roles have changed since, or if the file is damaged or of another version.
     """
-    carry_out_plan(read_plan(plan), Terms.of_watched(options))
+    ask_and_run(read_plan(plan), Terms.of_watched(options))

@@ -96,20 +96,25 @@ class Result:
     former: Mapping[str, str] = field(default_factory=dict)
 
 
-async def run_change(where: Where, change: Change, on_event: OnChangeEvent) -> Result:
-    """Carries `change` out. Raises PlanError when the cluster is not (any more) what it was planned for,
-    CtlError when another change is under way or was not finished, or a step fails.
+def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfinished]) -> None:
+    """Raises PlanError if the cluster is no longer what `change` was planned for, CtlError if one of `others`
+    has to end first.
     """
-    async with _site(where, change, on_event) as site:
-        snapshot = await site.look()
-        check_current(change, snapshot)
-        every_step = range(len(change.steps))
-        left = unfinished(where.journals, snapshot)
-        if left := [each for each in left if not each.rests or change.waits_at(every_step)]:
+    check_current(change, snapshot)
+    every_step = range(len(change.steps))
+    for other in others:
+        if not other.rests or change.waits_at(every_step):
             raise CtlError(
-                f"{a(left[0].change.verb)} was not finished: {left[0].change.title}",
+                f"{a(other.change.verb)} was not finished: {other.change.title}",
                 _go_on_hint(snapshot.program),
             )
+
+
+async def run_change(where: Where, change: Change, on_event: OnChangeEvent) -> Result:
+    """Runs `change`. Raises as `check_may_begin`, and CtlError if the lock is taken or a step fails."""
+    async with _site(where, change, on_event) as site:
+        snapshot = await site.look()
+        check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
         journal = Journal.create(where.journals[0], change)
         run = Run(site, journal, change, on_event)
         return await run.guarded(run.forward)

@@ -278,6 +278,8 @@ def test_a_ctl_that_is_killed_is_resumed_or_rolled_back(made: Any) -> None:
         assert "a reshard was not finished" in made(
             "reshard", "--yes", "--from", str(second), "--to", str(first), "--slots", "3", status=1
         )
+        unasked = made("reshard", "--from", str(second), "--to", str(first), "--slots", "3", status=1)
+        assert "a reshard was not finished" in unasked, "it is refused before any question"
         done = made.json(verb, "--yes")
         assert done["direction"] == ("done" if verb == "resume" else "rolled back")
         moved = slot_counts(made)[first] - before[first]

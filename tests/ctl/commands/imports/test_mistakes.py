@@ -100,3 +100,9 @@ def test_ctrl_c_while_files_are_checked_ends_it(
     assert "interrupted" in target("import", str(saved), "--yes", status=130)
     assert "interrupted" in target("restore", str(tmp_path / "backup"), "--yes", status=130)
     assert keys_in(target) == 0
+
+
+def test_a_pause_without_a_cut_over_is_pointed_out(target: Any, saved: Path) -> None:
+    warning = "--pause has no effect without --cutover"
+    assert warning in target("import", str(saved), "--dry-run", "--pause", "5")
+    assert warning not in target("import", str(saved), "--dry-run")
