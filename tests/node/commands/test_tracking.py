@@ -73,6 +73,7 @@ class TestOrder:
         client.raw("RPUSH", "from", "a")
         assert told(waiter) == invalidate("from") + b"$1\r\na\r\n" + invalidate("to")
 
+    @pytest.mark.usefixtures("nothing_waits")  # or the turn is spent on freeing
     def test_an_eviction_before_the_reply_that_finds_the_key_gone(self, tracker, client):
         reader = tracker()
         client.raw("SET", "k", "v")
