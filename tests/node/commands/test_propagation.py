@@ -1,4 +1,4 @@
-"""What replicas and the AOF are told of a command, against the AOF of redis-server 7.0."""
+"""What replicas and the AOF are told of a command, against the AOF of redis-server."""
 
 from __future__ import annotations
 
@@ -12,6 +12,9 @@ import pytest
 import redis
 
 _CLOCKS_APART_MS = 5000
+
+JUDGES = {"past": "redis-8/redis-server"}
+"""Where Redis 8.8 and Valkey 9.1 agree against 7.0, which stores a key whose deadline has passed."""
 
 SCRIPTS = {
     "set": """
@@ -143,6 +146,8 @@ SCRIPTS = {
         EXPIRE k 0
         SET k v
         PEXPIREAT k 1
+        """,
+    "past": """
         SET k v PXAT 1
         GET k
         SET k v PXAT 1
@@ -357,10 +362,10 @@ class AofTail:
 
 
 @pytest.fixture
-def told_by_redis(start_redis) -> Iterator[Callable[[list[bytes]], list[list[bytes]]]]:
+def told_by_redis(start_peer, name) -> Iterator[Callable[[list[bytes]], list[list[bytes]]]]:
     """Runs a command at redis-server and returns what it has written to its AOF."""
     options = ["--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes"]
-    server = start_redis(*options)
+    server = start_peer(JUDGES.get(name, "redis-server"), *options)
     client = redis.Redis(port=server.port)
     client.execute_command("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     tail = AofTail(server.directory / "appendonlydir" / "appendonly.aof.1.incr.aof")
