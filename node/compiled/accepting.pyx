@@ -10,11 +10,11 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.object cimport Py_TYPE, PyObject, PyTypeObject
 from cpython.ref cimport Py_XINCREF
 from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
-from libc.stdint cimport uint32_t
 from libc.string cimport strerror, strlen
 from posix.unistd cimport close
 
 from node.compiled.attributes cimport add, place_of, read, write
+from node.compiled.epoll cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, epoll_ctl, epoll_event
 from node.compiled.places cimport READING, Py_None, at, fd_of, is_steady, is_true
 from node.compiled.plane cimport Plane
 from node.engine.numbers cimport write_integer
@@ -23,15 +23,6 @@ from collections import deque
 
 cdef extern from "Python.h":
     object allocated "PyType_GenericAlloc"(PyTypeObject* kind, Py_ssize_t items)
-
-cdef extern from "<sys/epoll.h>" nogil:
-    ctypedef union epoll_data_t:
-        int fd
-    struct epoll_event:
-        uint32_t events
-        epoll_data_t data
-    int epoll_ctl(int epoll, int operation, int fd, epoll_event* event)
-    int EPOLL_CTL_ADD, EPOLL_CTL_DEL
 
 cdef extern from "<poll.h>" nogil:
     struct pollfd:

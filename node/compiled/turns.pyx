@@ -15,21 +15,14 @@ trio's next deadline, which `begin` may put off by doing the work itself.
 """
 
 cimport cython
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t
 
 from node.compiled.clock cimport now_ns, time_of_day, timespec
+from node.compiled.epoll cimport epoll_event, epoll_wait
 from node.compiled.plane cimport Plane
 from node.compiled.sending cimport flush
 from node.compiled.sockets cimport Sockets, serve_source
 
-
-cdef extern from "<sys/epoll.h>" nogil:
-    ctypedef union epoll_data_t:
-        int fd
-    struct epoll_event:
-        uint32_t events
-        epoll_data_t data
-    int epoll_wait(int epoll, epoll_event* events, int most, int timeout_ms)
 
 cdef extern from "<poll.h>" nogil:
     """
