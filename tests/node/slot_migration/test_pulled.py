@@ -170,13 +170,17 @@ async def test_the_way_to_the_hand_over(source: Source, autojump_clock: Any) -> 
     assert source.job.state is State.SUCCESS
 
 
+async def stream_a_backlog(source: Source, nursery: trio.Nursery) -> None:
+    nursery.start_soon(source.export.run)
+    second: Any = source.second
+    source.export.add_second(second)
+    await source.until(State.STREAMING)
+    source.export.feed(CHANGE * 100_000)
+
+
 async def test_a_target_that_lags_behind_is_waited_for(source: Source, autojump_clock: Any) -> None:
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(source.export.run)
-        second: Any = source.second
-        source.export.add_second(second)
-        await source.until(State.STREAMING)
-        source.export.feed(CHANGE * 100_000)
+        await stream_a_backlog(source, nursery)
         await source.main.say(b"ACK", b"wait-stream-eof", b"0")
         await trio.sleep(1)
         assert source.job.state is State.WAITING_TO_PAUSE
@@ -188,11 +192,7 @@ async def test_a_target_that_lags_behind_is_waited_for(source: Source, autojump_
 
 async def test_a_target_that_never_catches_up_is_given_up(source: Source, autojump_clock: Any) -> None:
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(source.export.run)
-        second: Any = source.second
-        source.export.add_second(second)
-        await source.until(State.STREAMING)
-        source.export.feed(CHANGE * 100_000)
+        await stream_a_backlog(source, nursery)
         while not source.job.ended and trio.current_time() < 100:
             await source.main.say(b"ACK", b"wait-stream-eof", b"0")
             await trio.sleep(1)
