@@ -104,7 +104,7 @@ cdef int _put_line(session, int64_t now_ms, list argv) except -1:
     _put_number(b" fd=", fd_of(transport) if is_at_rest else transport.descriptor())
     _put_text(b" name=", session.name)
     _put_number(b" age=", (now_ms - <int64_t> session.created_ms) // 1000)
-    _put_number(b" idle=", (now_ms - <int64_t> session.last_seen_ms) // 1000)
+    _put_number(b" idle=", max(now_ms - <int64_t> session.last_seen_ms, 0) // 1000)  # a long list takes time
     _put(b" flags=")
     _put_flags(session)
     _put_text(b" capa=", capabilities(session))

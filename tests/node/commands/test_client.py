@@ -237,3 +237,14 @@ def test_a_list_of_many_clients_is_made_in_slices(node, client, new_client, adva
     lines = text[:-2].splitlines()
     assert [line.split()[0] for line in lines] == [b"id=%d" % each.session.id for each in (client, *others)]
     assert b" flags=N " in lines[0]
+
+
+def test_who_asks_while_the_list_is_made_is_not_idle(node, client, new_client, advance):
+    others = [new_client() for _ in range(1000)]
+    assert client.raw("CLIENT", "LIST") is None
+    advance(3000)
+    others[-1].call("PING")
+    while not client.transport.sent:
+        advance(1)
+        node.timers.run_due(node.clock.now_ms)
+    assert _fields(client.transport.sent.split(b"\n")[-3])["idle"] == "0"
