@@ -30,7 +30,6 @@ def make_eviction(parts: Parts) -> Eviction:
         parts.is_replica,
         lambda: _may_evict(parts),
         lambda: _not_counted_bytes(parts),
-        parts.scripting.collect,
     )
     clients = ClientEviction(parts.config, parts.log, parts.stats, parts.clients.__iter__)
     parts.cron.every_round += [eviction.tick, clients.tick]

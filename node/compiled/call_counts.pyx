@@ -8,10 +8,9 @@ when the first call is in it: most commands need a handful.
 from cpython.list cimport PyList_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.stdlib cimport free
 from libc.string cimport memset
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 
 
 cdef extern from *:

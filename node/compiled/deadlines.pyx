@@ -10,11 +10,10 @@ record agrees with it any more; when such entries are the most, the heap is made
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy
 
 from node.compiled.table cimport Table
-from node.engine.memory cimport resized
+from node.engine.memory cimport free, resized
 from node.engine.records cimport INTEGER, free_record, integer_of, key_bytes, key_of, new_record, value_of
 from node.engine.table cimport find, find_hashed, following, hash_of, insert, record_at, take
 

@@ -41,12 +41,14 @@ cdef class KeyDeadlines:
     cdef Slots _slots
     cdef Directory* _directory  # NULL until a key gets a deadline
     cdef Py_ssize_t count
+    cdef size_t _heaps_bytes
 
     cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil
     cdef void drop(self, int slot) noexcept nogil
     cdef Sample sample(self, int64_t now_ms) noexcept
     cdef Page* _page_for(self, int slot) noexcept nogil
     cdef Heap* _heap_of(self, int slot) noexcept nogil
+    cdef Heap* _fitted(self, Heap* heap) noexcept nogil
     cdef Heap* _take_heap(self, int slot) noexcept nogil
     cdef const Table* _table_of(self, int slot) noexcept nogil
     cdef const char* _timed(self, bytes key) noexcept

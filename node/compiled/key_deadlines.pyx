@@ -13,13 +13,13 @@ Source: https://redis.io/commands/expire/, "How Redis expires keys".
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport UINT64_MAX
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memset
 
 from node.compiled.slots cimport PAGE_BITS, SLOTS, table_at
 from node.compiled.table cimport Table as Partition
 from node.engine.crc16 cimport slot_of
-from node.engine.memory cimport allocate, resized
+from node.engine.memory cimport allocate, free, resized
 from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of
 from node.engine.table cimport Bucket, find, following, hash_of, place_of, record_at
 
@@ -77,12 +77,6 @@ cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped)
 
 cdef inline size_t _heap_bytes(size_t room) noexcept nogil:
     return sizeof(Heap) + (room - 1) * sizeof(uint64_t)
-
-
-cdef Heap* _fitted(Heap* heap) noexcept nogil:
-    """The same heap with room for an eighth more."""
-    heap.room = heap.size + heap.size // 8 + 2
-    return <Heap*> resized(heap, _heap_bytes(heap.room))
 
 
 cdef void _push(Heap* heap, uint64_t entry) noexcept nogil:
@@ -215,6 +209,7 @@ cdef class KeyDeadlines:
                 page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = heap, heap.entries[0]
                 page.keys += heap.keys
                 self.count += heap.keys
+                self._heaps_bytes += _heap_bytes(heap.room)
                 self._directory.firsts[slot >> PAGE_BITS] = 0
 
     def first_due(self, int64_t now_ms):
@@ -231,22 +226,18 @@ cdef class KeyDeadlines:
 
     def memory_bytes(self):
         """Without the deadlines themselves, which are in records."""
-        cdef size_t total = sizeof(Directory)
+        cdef size_t total = sizeof(Directory) + self._heaps_bytes
         cdef int slot
-        cdef Heap* heap
         if self._directory == NULL:
             return 0
         for slot in range(PAGES):
             total += sizeof(Page) if self._directory.pages[slot] != NULL else 0
-        for slot in range(SLOTS if self.count else 0):
-            heap = self._heap_of(slot)
-            total += _heap_bytes(heap.room) if heap != NULL else 0
         return total
 
     def check(self):
         """Asserts that the heaps are heaps, and that they know the records with a deadline."""
         cdef int slot
-        cdef size_t index, at, keys, total = 0
+        cdef size_t index, at, keys, total = 0, heaps_bytes = 0
         cdef Heap* heap
         cdef const char* record
         for slot, _ in self._slots.filled():
@@ -261,7 +252,9 @@ cdef class KeyDeadlines:
                     keys += 1
             assert keys == (0 if heap == NULL else heap.keys)
             total += keys
+            heaps_bytes += 0 if heap == NULL else _heap_bytes(heap.room)
         assert total == <size_t> self.count
+        assert heaps_bytes == self._heaps_bytes
 
     cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
         """A record of the slot has got this deadline. One that it had before has been dropped."""
@@ -270,8 +263,9 @@ cdef class KeyDeadlines:
         if heap == NULL:
             heap = <Heap*> allocate(_heap_bytes(1))
             heap.keys, heap.size, heap.room = 0, 0, 1
+            self._heaps_bytes += _heap_bytes(1)
         elif heap.size == heap.room:
-            heap = _fitted(heap)
+            heap = self._fitted(heap)
         _push(heap, _entry_for(deadline_ms, hashed))
         heap.keys += 1
         page.keys += 1
@@ -333,6 +327,13 @@ cdef class KeyDeadlines:
             return NULL
         return self._directory.pages[slot >> PAGE_BITS].heaps[slot % PAGE_SLOTS]
 
+    cdef Heap* _fitted(self, Heap* heap) noexcept nogil:
+        """Resizes a heap to its entries and an eighth more."""
+        self._heaps_bytes -= _heap_bytes(heap.room)
+        heap.room = heap.size + heap.size // 8 + 2
+        self._heaps_bytes += _heap_bytes(heap.room)
+        return <Heap*> resized(heap, _heap_bytes(heap.room))
+
     cdef Heap* _take_heap(self, int slot) noexcept nogil:
         """It is the caller's then, and its keys do not count here."""
         cdef Heap* heap = self._heap_of(slot)
@@ -342,6 +343,7 @@ cdef class KeyDeadlines:
             page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = NULL, NEVER
             page.keys -= heap.keys
             self.count -= heap.keys
+            self._heaps_bytes -= _heap_bytes(heap.room)
         return heap
 
     cdef const Table* _table_of(self, int slot) noexcept nogil:
@@ -378,5 +380,5 @@ cdef class KeyDeadlines:
                 return record
             page.firsts[at] = heap.entries[0]
             if heap.size < heap.room // 4:
-                page.heaps[at] = _fitted(heap)
+                page.heaps[at] = self._fitted(heap)
         return NULL

@@ -4,12 +4,10 @@
 serving.pyx shows the way of a request. Each file beside it has functions for one step, which work on this.
 """
 
-from libc.stdlib cimport free, malloc
-
 from node.compiled.invalidation cimport Invalidation
 from node.compiled.io_threads cimport IoThreads
 from node.compiled.request cimport WORDS_MAX, Request
-from node.engine.memory cimport is_exhausted
+from node.engine.memory cimport allocate, free, is_exhausted
 from node.engine.records cimport STRING_BYTES_MAX
 
 
@@ -21,9 +19,7 @@ cdef class Plane(Request):
     """One per node."""
 
     def __cinit__(self):
-        self._buffer = self._input = <char*> malloc(INPUT_BYTES_MAX)
-        if self._buffer == NULL:
-            raise MemoryError
+        self._buffer = self._input = <char*> allocate(INPUT_BYTES_MAX)
         self.make_room(WORDS_MAX)
 
     def __dealloc__(self):

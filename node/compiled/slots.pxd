@@ -12,6 +12,7 @@ cdef enum:
 
 cdef class Slots:
     cdef (PyObject**)[PAGES] pages
+    cdef readonly size_t tables_bytes
 
     cdef int put(self, int slot, object table) except -1
 

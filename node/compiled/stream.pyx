@@ -3,7 +3,6 @@
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 
 from node.compiled.binding cimport bind
 from node.compiled.clock cimport now_ns
@@ -14,6 +13,7 @@ from node.compiled.propagation cimport propagate_input
 from node.compiled.reading cimport parse
 from node.compiled.request cimport PASS
 from node.compiled.running cimport end_run, run_command
+from node.engine.memory cimport free
 
 cdef enum:
     BATCH = 16  # requests that run between two looks at the clock

@@ -12,9 +12,8 @@ import sys
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from node.engine.disposal cimport because, let_go
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.records cimport (
     DOUBLE, INTEGER, KIND, NOTED, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record,
     is_big, key_bytes, key_of, note_of, record_bytes, share_value, timed_record,

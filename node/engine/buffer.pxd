@@ -1,9 +1,8 @@
 """Memory that is written to piece by piece."""
 
-from libc.stdlib cimport free
 from libc.string cimport memcpy
 
-from node.engine.memory cimport resized
+from node.engine.memory cimport free, resized
 
 cdef enum:
     KEPT_BYTES = 1 << 18

@@ -8,10 +8,10 @@ is rounded once, so such text is read without the C library, which reads the res
 from libc.errno cimport ERANGE, errno
 from libc.math cimport isinf, isnan, signbit
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport free, strtod
+from libc.stdlib cimport strtod
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport write_integer
 
 cdef extern from *:

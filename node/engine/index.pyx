@@ -5,10 +5,9 @@ An index keeps no string: it refers to where they stand, so it is made in no tim
 for a number of strings that is known before.
 """
 
-from libc.stdlib cimport free
 from libc.string cimport memset
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.table cimport hash_of
 
 secret = hash_of("elements", 8) | 1  # nobody knows it, so nobody can choose strings that collide

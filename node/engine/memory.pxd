@@ -33,3 +33,6 @@ cdef void give_pages(char* start, size_t size) noexcept nogil
 cdef bint is_exhausted() noexcept nogil
 cdef void* allocate(size_t size) noexcept nogil
 cdef void* resized(void* memory, size_t size) noexcept nogil
+cdef void free(void* memory) noexcept nogil
+cdef size_t allocated_bytes(void* memory) noexcept nogil
+cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil

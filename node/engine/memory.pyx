@@ -8,6 +8,9 @@ and nothing else need be kept.
 Blocks of one size share pages. A page whose last block came back is the kernel's again at once (its address stays ours), so
 memory falls with the keys. One thread at a time may ask for memory.
 
+Everything else comes from the C library through `allocate`, `resized` and `free`, which keep a running total. Never mix them with
+the C library's own functions: the total would drift, and maxmemory with it.
+
 Nothing here fails. When the system gives no more, a reserve is given up, and the node ends in order (`is_exhausted`); when that is
 used up too, the process ends at once, as those of Redis do. What a client may make long is limited where it is asked for.
 """
@@ -16,7 +19,8 @@ import os
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport fprintf, stderr
-from libc.stdlib cimport abort, free, malloc, realloc
+from libc.stdlib cimport abort, malloc, realloc
+from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
 
@@ -28,7 +32,19 @@ cdef extern from "<sys/mman.h>" nogil:
     int PROT_READ, PROT_WRITE, MAP_PRIVATE, MAP_ANONYMOUS, MADV_DONTNEED
 
 
+cdef extern from "malloc.h" nogil:
+    size_t malloc_usable_size(void* memory)
+
+
+cdef extern from * nogil:
+    """
+    #define shoal_add(total, change) __atomic_fetch_add(total, change, __ATOMIC_RELAXED)
+    """
+    void _add_atomically "shoal_add"(Py_ssize_t* total, Py_ssize_t change)
+
+
 cdef enum:
+    CHUNK_BYTES = 8  # the C library's header before each allocation
     REGION_PAGES = 64
     SYSTEM_PAGE_BYTES = 4096
     SIZES = 129  # BLOCK_BYTES_MAX // FINE_STEP_BYTES, and 0
@@ -53,6 +69,7 @@ cdef struct Page:  # its blocks follow
 cdef Page* _roomy[SIZES]  # the first of each size
 cdef Region* _regions  # with free pages
 cdef size_t _used_bytes, _held_bytes
+cdef Py_ssize_t _heap_bytes  # other threads allocate too
 cdef void* _reserve = mmap(NULL, RESERVE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)  # addresses alone
 # A sanitizer must know the bounds of each block, and so allocates them all.
 cdef size_t _longest = 0 if os.environ.get("PYTHONMALLOC", "").startswith("malloc") else BLOCK_BYTES_MAX
@@ -79,16 +96,40 @@ cdef void* allocate(size_t size) noexcept nogil:
     while memory == NULL:
         _give_reserve(size)
         memory = malloc(size)
+    count_heap(allocated_bytes(memory))
     return memory
 
 
 cdef void* resized(void* memory, size_t size) noexcept nogil:
     """The same memory (NULL: none) with another size; it may have moved."""
+    cdef size_t before = allocated_bytes(memory)
     cdef void* moved = realloc(memory, size)
     while moved == NULL:
         _give_reserve(size)
         moved = realloc(memory, size)
+    count_heap(<Py_ssize_t> allocated_bytes(moved) - <Py_ssize_t> before)
     return moved
+
+
+cdef void free(void* memory) noexcept nogil:
+    """Frees memory from `allocate` or `resized`; NULL is ignored."""
+    if memory != NULL:
+        count_heap(-<Py_ssize_t> allocated_bytes(memory))
+        free_uncounted(memory)
+
+
+cdef size_t allocated_bytes(void* memory) noexcept nogil:
+    """The size of one allocation in the C library's heap, with its header; 0 for NULL."""
+    return 0 if memory == NULL else malloc_usable_size(memory) + CHUNK_BYTES
+
+
+cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
+    _add_atomically(&_heap_bytes, change_bytes)
+
+
+def heap_bytes() -> int:
+    """The running total of allocations from the C library."""
+    return _heap_bytes
 
 
 def in_use() -> tuple[int, int]:

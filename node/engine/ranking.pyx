@@ -10,10 +10,10 @@ Who changes the table keeps this order: an entry goes before its record is chang
 """
 
 from libc.stdint cimport uint16_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memcmp, memcpy, memmove
 
-from node.engine.memory cimport allocate, resized
+from node.engine.memory cimport allocate, free, resized
 from node.engine.records cimport key_bytes, key_of
 
 

@@ -12,7 +12,6 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.object cimport PyObject
 from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memmove, strcmp, strlen
 
 from node.compiled.deadlines cimport take_deadline
@@ -22,7 +21,7 @@ from node.compiled.table cimport Table as Partition
 from node.engine.buffer cimport append, clear, close, reserve as reserve_in
 from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
-from node.engine.memory cimport allocate, resized
+from node.engine.memory cimport allocate, free, resized
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport KIND, NOTED, TIMED, VALUE, deadline_of, free_record, new_record, timed_record
 from node.engine.table cimport approach_entry, find as find_entry, hash_of, insert, put_back, record_at, store_at, take

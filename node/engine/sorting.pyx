@@ -13,7 +13,7 @@ Source: the page of SORT; sort.c of Redis 7.2 for what happens to equal and miss
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memchr, memcmp, memset
 
 from node.engine.buffer cimport Buffer, append, close, reserve
@@ -27,7 +27,7 @@ from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
     Cursor as ItemCursor, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
 )
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.request cimport FOUND, Key, Request
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as MemberCursor, Member, is_set, next_member, open_cursor as open_members, set_length, spell,

@@ -36,6 +36,7 @@ cdef struct Table:
     Py_ssize_t count
     int depth
     uint32_t places_max  # no bucket has had more
+    size_t* tally  # a sum of `table_bytes` over several tables, which this one keeps up to date; NULL: none
 
 
 cdef inline uint64_t hash_of(const char* key, size_t size) noexcept nogil:

@@ -10,18 +10,13 @@ entry above the record's address, so a record is seldom looked at in vain, and g
 """
 
 from libc.stdint cimport uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.memory cimport allocate, approach_block
+from node.engine.memory cimport allocate, allocated_bytes, approach_block, free
 from node.engine.random cimport below
 from node.engine.records cimport (
     NOTED, free_record, is_big, key_bytes, key_of, new_record, note_of, noted_record, record_bytes, write_note,
 )
-
-
-cdef extern from "malloc.h" nogil:
-    size_t malloc_usable_size(void* block)
 
 
 cdef enum:
@@ -31,14 +26,26 @@ cdef enum:
     FIRST_PLACES = 4
     HEAD_BYTES = 16  # of a bucket
     DEPTH_MAX = 24  # keys whose hashes share more bits than this are left together
-    CHUNK_BYTES = 8  # what the allocator adds to a block
     AHEAD = 8  # places whose records a walk fetches from memory before it comes to them
 
 BUCKET_KEYS = SPLIT_KEYS
 
 
-cdef Bucket* _new_bucket(uint32_t capacity, uint32_t depth) noexcept nogil:
-    cdef Bucket* bucket = <Bucket*> allocate(HEAD_BYTES + 8 * <size_t> capacity)
+cdef void* _allocate(Table* table, size_t size) noexcept nogil:
+    cdef void* memory = allocate(size)
+    if table.tally != NULL:
+        table.tally[0] += allocated_bytes(memory)
+    return memory
+
+
+cdef void _free(Table* table, void* memory) noexcept nogil:
+    if table.tally != NULL:
+        table.tally[0] -= allocated_bytes(memory)
+    free(memory)
+
+
+cdef Bucket* _new_bucket(Table* table, uint32_t capacity, uint32_t depth) noexcept nogil:
+    cdef Bucket* bucket = <Bucket*> _allocate(table, HEAD_BYTES + 8 * <size_t> capacity)
     bucket.count = 0
     bucket.capacity = capacity
     bucket.depth = depth
@@ -59,14 +66,14 @@ cdef inline uint64_t* _put(Bucket* bucket, uint64_t entry) noexcept nogil:
     return &bucket.entries[at]
 
 
-cdef Bucket* _resized(Bucket* bucket, uint32_t capacity) noexcept nogil:
+cdef Bucket* _resized(Table* table, Bucket* bucket, uint32_t capacity) noexcept nogil:
     """The same entries in as many places; the bucket is freed."""
-    cdef Bucket* other = _new_bucket(capacity, bucket.depth)
+    cdef Bucket* other = _new_bucket(table, capacity, bucket.depth)
     cdef size_t at
     for at in range(bucket.capacity):
         if bucket.entries[at]:
             _put(other, bucket.entries[at])
-    free(bucket)
+    _free(table, bucket)
     return other
 
 
@@ -94,7 +101,8 @@ cdef inline uint32_t _capacity_for(uint32_t count) noexcept nogil:
 
 cdef void open_table(Table* table) noexcept nogil:
     """Makes an empty one. It must stay where it is."""
-    table.only = _new_bucket(FIRST_PLACES, 0)
+    table.tally = NULL
+    table.only = _new_bucket(table, FIRST_PLACES, 0)
     table.directory = &table.only
     table.depth = 0
     table.places_max = FIRST_PLACES
@@ -106,12 +114,12 @@ cdef void expect_keys(Table* table, size_t count) noexcept nogil:
     cdef size_t index
     while count >> table.depth > EXPECTED_KEYS and table.depth < DEPTH_MAX:
         table.depth += 1
-    free(table.only)
+    _free(table, table.only)
     if table.depth:
-        table.directory = <Bucket**> allocate(sizeof(Bucket*) << table.depth)
+        table.directory = <Bucket**> _allocate(table, sizeof(Bucket*) << table.depth)
     table.places_max = max(_capacity_for(count >> table.depth), <uint32_t> FIRST_PLACES)
     for index in range(<size_t> 1 << table.depth):
-        table.directory[index] = _new_bucket(table.places_max, table.depth)
+        table.directory[index] = _new_bucket(table, table.places_max, table.depth)
 
 
 cdef void close_table(Table* table) noexcept nogil:
@@ -135,12 +143,12 @@ cdef bint close_some(Table* table, size_t* at) noexcept nogil:
             approach_block(record_at(&bucket.entries[place + AHEAD]))
         if bucket.entries[place]:
             free_record(record_at(&bucket.entries[place]))
-    free(bucket)
+    _free(table, bucket)
     at[0] = (<size_t> 1 << table.depth) - index
     if index:
         return True
     if table.directory != &table.only:
-        free(table.directory)
+        _free(table, table.directory)
     return False
 
 
@@ -304,11 +312,11 @@ cdef size_t table_bytes(const Table* table) noexcept nogil:
     cdef size_t total = 0, index
     cdef Bucket* bucket
     if table.directory != &table.only:
-        total += (sizeof(Bucket*) << table.depth) + CHUNK_BYTES
+        total += allocated_bytes(table.directory)
     for index in range(<size_t> 1 << table.depth):
         bucket = table.directory[index]
         if index >> bucket.depth == 0:
-            total += malloc_usable_size(bucket) + CHUNK_BYTES
+            total += allocated_bytes(bucket)
     return total
 
 
@@ -328,7 +336,7 @@ cdef size_t records_bytes(const Table* table, size_t samples) noexcept nogil:
 
 cdef void _resize(Table* table, size_t index, uint32_t capacity) noexcept nogil:
     cdef uint32_t depth = table.directory[index].depth
-    _point(table, index, depth, _resized(table.directory[index], capacity))
+    _point(table, index, depth, _resized(table, table.directory[index], capacity))
 
 
 cdef void _point(Table* table, size_t index, uint32_t depth, Bucket* bucket) noexcept nogil:
@@ -350,15 +358,15 @@ cdef void _split(Table* table, size_t index) noexcept nogil:
     cdef char* record
     if depth == <uint32_t> table.depth:
         size = <size_t> 1 << table.depth
-        directory = <Bucket**> allocate(2 * size * sizeof(Bucket*))
+        directory = <Bucket**> _allocate(table, 2 * size * sizeof(Bucket*))
         memcpy(directory, table.directory, size * sizeof(Bucket*))
         memcpy(directory + size, table.directory, size * sizeof(Bucket*))
         if table.directory != &table.only:
-            free(table.directory)
+            _free(table, table.directory)
         table.directory = directory
         table.depth += 1
-    low = _new_bucket(_capacity_for(bucket.count), depth + 1)
-    high = _new_bucket(_capacity_for(bucket.count), depth + 1)
+    low = _new_bucket(table, _capacity_for(bucket.count), depth + 1)
+    high = _new_bucket(table, _capacity_for(bucket.count), depth + 1)
     for at in range(bucket.capacity):
         if bucket.entries[at]:
             record = record_at(&bucket.entries[at])
@@ -366,7 +374,7 @@ cdef void _split(Table* table, size_t index) noexcept nogil:
                 _put(high, bucket.entries[at])
             else:
                 _put(low, bucket.entries[at])
-    free(bucket)
+    _free(table, bucket)
     index &= (<size_t> 1 << depth) - 1
     _point(table, index, depth + 1, low)
     _point(table, index | <size_t> 1 << depth, depth + 1, high)
@@ -383,15 +391,15 @@ cdef void _join(Table* table, size_t index) noexcept nogil:
         other = table.directory[index ^ (<size_t> 1 << (mine.depth - 1))]
         if other.depth != mine.depth or mine.count + other.count > JOIN_KEYS:
             return
-        joined = _new_bucket(_capacity_for(mine.count + other.count), mine.depth - 1)
+        joined = _new_bucket(table, _capacity_for(mine.count + other.count), mine.depth - 1)
         for at in range(mine.capacity):
             if mine.entries[at]:
                 _put(joined, mine.entries[at])
         for at in range(other.capacity):
             if other.entries[at]:
                 _put(joined, other.entries[at])
-        free(mine)
-        free(other)
+        _free(table, mine)
+        _free(table, other)
         _point(table, index, joined.depth, joined)
         if joined.depth + 1 == <uint32_t> table.depth:
             _halve(table)
@@ -409,5 +417,5 @@ cdef void _halve(Table* table) noexcept nogil:
         table.depth -= 1
         if not table.depth:
             table.only = table.directory[0]
-            free(table.directory)
+            _free(table, table.directory)
             table.directory = &table.only

@@ -452,6 +452,7 @@ class Database(Keyspace):
             partition.check()
             assert slot in self._big_slots or len(partition) <= self.longest <= PARTITION_KEYS
         assert total == self.count
+        self.slots.check()
         self.deadlines.check()
         for key, due_ms in self.field_deadlines.at.items():
             held = self.slots[key_slot(key)]

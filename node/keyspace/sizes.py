@@ -9,7 +9,6 @@ from __future__ import annotations
 import sys
 
 from gossip.slots import key_slot
-from node.compiled.slot_stats import tables_bytes
 from node.compiled.table import Table
 from node.keyspace.database import Database, Value
 
@@ -36,7 +35,7 @@ def _partition(database: Database, key: bytes) -> Table:
 
 def table_bytes(database: Database) -> int:
     """The tables of all keys, without keys and values."""
-    return sys.getsizeof(database.slots) + tables_bytes(database.slots)
+    return sys.getsizeof(database.slots) + database.slots.tables_bytes
 
 
 def deadlines_bytes(database: Database) -> int:

@@ -69,8 +69,7 @@ _LEARN_BYTES = 4096
 class Eviction:
     """One per node. `turns` are called before each turn, `apply_removed` as after expiry; `later` calls back
     after some milliseconds; `is_allowed` tells whether keys may go now, `not_counted_bytes` what is left
-    out of account; `collect_scripts` frees garbage of Lua and says whether there was any. What Lua holds does
-    not count, but the allocator's share in it is known only when it is freed.
+    out of account.
     """
 
     def __init__(
@@ -90,7 +89,6 @@ class Eviction:
         is_replica: Callable[[], bool],
         is_allowed: Callable[[], bool],
         not_counted_bytes: Callable[[], int],
-        collect_scripts: Callable[[], bool],
         rng: random.Random | None = None,
     ) -> None:
         self._config = config
@@ -108,7 +106,6 @@ class Eviction:
         self.is_replica = is_replica
         self.is_allowed = is_allowed
         self.not_counted_bytes = not_counted_bytes
-        self._collect_scripts = collect_scripts
         self.exceeded_s = 0.0  # for how long the limit has been exceeded, all in all
         self._exceeded_since_s: float | None = None
         self._limit_bytes = 0
@@ -184,8 +181,6 @@ class Eviction:
         over_bytes, is_exact = self._watch.most_bytes() - limit_bytes, False
         if over_bytes > 0 or exactly:
             over_bytes, is_exact = self._watch.look().used_bytes - limit_bytes, True
-            if over_bytes > 0 and self._collect_scripts():
-                over_bytes = self._watch.look().used_bytes - limit_bytes
         received = self._stats.input_bytes - self._received_then
         if is_exact and self._is_exact and received > _LEARN_BYTES:
             grown = over_bytes - self._over_bytes + self._freed_bytes

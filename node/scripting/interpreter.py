@@ -64,7 +64,6 @@ class Interpreter:
     """
 
     __slots__ = (
-        "_collected_bytes",
         "_compile",
         "_drop_library",
         "_forget",
@@ -86,7 +85,6 @@ class Interpreter:
         if lacking := api.find(lua51.__file__.encode()):
             raise CommandError(_HIDDEN % lacking.encode())
         self.broken = False
-        self._collected_bytes = 0  # what was held after the last collection
         runtime = self._runtime = lua51.LuaRuntime(
             encoding=None,
             register_eval=False,
@@ -149,12 +147,6 @@ class Interpreter:
     def collect(self) -> None:
         """Frees what no script can reach any more."""
         self._unlimited(self._runtime.gccollect)
-        self._collected_bytes = self.memory_bytes
-
-    @property
-    def grown_bytes(self) -> int:
-        """What it holds more than after the last collection."""
-        return self.memory_bytes - self._collected_bytes
 
     def close(self) -> None:
         """Lets go of Lua; the interpreter is not used any more. Breaks the circles through what Lua calls."""

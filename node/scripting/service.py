@@ -40,7 +40,6 @@ NO_MEMORY = b"ERR Lua has not enough memory for this script"
 _FEW_KEYS = {b"%d" % count: count for count in range(10)}
 COLLECT_BYTES = 32 * 1024 * 1024
 """An interpreter that holds more than this after a script is asked to collect what is garbage."""
-_GARBAGE_BYTES = 1024 * 1024
 """When memory is full, it is asked when it has got more than this since the last time."""
 
 
@@ -292,21 +291,11 @@ class Scripting:
 
     # Memory
 
-    def _interpreters(self) -> list[Interpreter]:
-        return [each for each in (self._for_scripts, self._for_functions) if each is not None]
-
     def memory_bytes(self) -> int:
         """What the interpreters hold, garbage included."""
         scripts, functions = self._for_scripts, self._for_functions
         held = 0 if scripts is None else scripts.memory_bytes
         return held if functions is None else held + functions.memory_bytes
-
-    def collect(self) -> bool:
-        """Frees garbage where there may be enough of it; False when there is not."""
-        grown = [each for each in self._interpreters() if each.grown_bytes > _GARBAGE_BYTES]
-        for interpreter in grown:
-            interpreter.collect()
-        return bool(grown)
 
     # INFO
 

@@ -9,7 +9,6 @@ Functions that make values of Lua hold no Python object, and those that use Pyth
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 from libc.string cimport memset, strlen
 
 from node.compiled.clock cimport now_ns
@@ -26,7 +25,7 @@ from node.compiled.lua.msgpack cimport push_cmsgpack
 from node.compiled.lua.replies cimport TOO_DEEP, TOO_LONG, argument_at, push_error, push_reply, write_reply
 from node.engine.buffer cimport clear, close as close_buffer
 from node.engine.doubles cimport DOUBLE_BYTES_MAX
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 
 cdef enum:
     BY_COUNT = 8  # the mask of a hook

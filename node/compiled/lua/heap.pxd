@@ -6,12 +6,14 @@ their size, which Lua tells, for the scripts that follow: that takes a tenth off
 
 from libc.stdlib cimport free, realloc
 
+from node.engine.memory cimport free as free_counted
+
 cdef enum:
     SMALL_BYTES = 160
     SPARE_BYTES_MAX = 1 << 18
 
 
-cdef struct Heap:  # from the C library, too: it is freed with the last block of its state
+cdef struct Heap:  # from the engine's `allocate`; freed with the last block of its state
     size_t used_bytes
     size_t limit_bytes  # 0: none
     size_t spare_bytes
@@ -43,7 +45,7 @@ cdef inline void _release(Heap* heap, void* block, size_t size) noexcept nogil:
     if not heap.used_bytes:
         free(block)
         free_spare(heap)
-        free(heap)
+        free_counted(heap)
     elif sizeof(void*) <= size <= SMALL_BYTES and heap.spare_bytes < SPARE_BYTES_MAX:
         (<void**> block)[0] = heap.spare[size]
         heap.spare[size] = block

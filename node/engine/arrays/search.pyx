@@ -5,7 +5,6 @@ Source: the page of ARGREP; redis-server 8.8 for the order of checks.
 """
 
 from libc.stdint cimport uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcmp, memset, strlen
 
 from node.engine.arrays.cells cimport DIGITS_MAX, read_cell
@@ -15,7 +14,7 @@ from node.engine.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.command cimport whole
 from node.engine.glob cimport matches
 from node.engine.lists.runs cimport Item
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.regex cimport REGEX_BYTES_MAX, Regex, close_regex, open_regex, regex_finds
 from node.engine.request cimport REFUSED, Key, Request
 

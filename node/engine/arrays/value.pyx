@@ -13,7 +13,6 @@ Source: the pages of the array commands; redis.conf of Redis 8.8 for the directi
 """
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 from libc.string cimport memset
 
 from node.engine.arrays.cells cimport (
@@ -21,7 +20,7 @@ from node.engine.arrays.cells cimport (
     cells_before, copy_far, end_cells, far_bytes, free_far, overwrite_cell, read_cell, read_nth, splice_cells,
 )
 from node.engine.lists.runs cimport text_at
-from node.engine.memory cimport allocate, block_bytes, give_block, take_block
+from node.engine.memory cimport allocate, block_bytes, free, give_block, take_block
 from node.engine.records cimport VALUE, changed_record
 from node.engine.streams.order cimport (
     Place, add_to, close_order, copy_order, entry_at, last_entry, look_up, move_back, move_on, open_order, order_bytes, seek,

@@ -6,7 +6,6 @@ Big values may be written and read in steps of some hundred elements, so that ot
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport free
 
 from node.compiled.crc64 cimport sum_of
 from node.compiled.listpacks cimport Text, put_bytes
@@ -14,6 +13,7 @@ from node.engine.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.files.reading cimport EMPTY, read_string
 from node.engine.files.writing cimport write_integer_string, write_string
 from node.engine.keyspace cimport limits_of
+from node.engine.memory cimport free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport (
     INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, integer_of, new_record, value_bytes, value_of,

@@ -7,7 +7,6 @@ Source: the pages of these commands; t_hash.c of Redis 7.2 for the order of chec
 """
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
 from node.engine.command cimport whole
@@ -19,7 +18,7 @@ from node.engine.hashes.value cimport (
 )
 from node.engine.items cimport item_bytes, write_item
 from node.engine.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.random cimport below
 from node.engine.records cimport TIMED, deadline_of, is_big, key_bytes, key_of, value_bytes, value_of

@@ -13,14 +13,13 @@ Source: the pages of these commands; t_hash.c of Redis 7.4, where most of them a
 """
 
 from libc.stdint cimport INT32_MAX, int64_t
-from libc.stdlib cimport free
 
 from node.engine.command cimport whole
 from node.engine.hashes.common cimport (
     create_hash, drop_if_empty, find_hash, note_deadlines, read_hash, retell_deadline,
 )
 from node.engine.hashes.value cimport Field, find_field, next_deadline, remove_field, set_field, set_field_deadline
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.request cimport MISSING, REFUSED, Key, Request
 

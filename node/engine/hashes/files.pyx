@@ -9,7 +9,7 @@ Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memcpy
 
 from node.compiled.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
@@ -26,7 +26,7 @@ from node.engine.hashes.value cimport (
 )
 from node.engine.items cimport item_bytes, write_item
 from node.engine.keyspace cimport Limits
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport STRING, VALUE, is_big, new_record
 from node.engine.table cimport expect_keys

@@ -16,11 +16,10 @@ Source: the pages of the hash commands; t_hash.c of Redis 7.2 for when encodings
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
 from node.engine.items cimport item_bytes, read_item, skip_item, write_item
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.records cimport (
     STRING, VALUE, changed_record, free_record, new_record, stretched_record, timed_record,
 )

@@ -8,6 +8,7 @@ not seen.
 from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.command cimport whole
+from node.engine.memory cimport allocated_bytes
 from node.engine.records cimport TIMED, big_value, is_big, record_bytes
 from node.engine.request cimport Key, Request
 from node.engine.table cimport Table, bucket_of
@@ -16,18 +17,14 @@ from node.registry.keyspec import key as key_at
 from node.registry.spec import READONLY, RO, compiled
 
 
-cdef extern from "malloc.h" nogil:
-    size_t malloc_usable_size(void* memory)
-
 cdef enum:
     SAMPLES_USUAL = 5
-    BLOCK_BYTES = 8  # what the allocator adds to a block
     DUE_BYTES = 10  # of a deadline's place in time, its spare places included
 
 
 cdef size_t _place_bytes(const Table* table, uint64_t hashed) noexcept nogil:
     """What a key takes of the table itself, with its share of the spare places."""
-    return (malloc_usable_size(bucket_of(table, hashed)) + BLOCK_BYTES) // max(bucket_of(table, hashed).count, 1)
+    return allocated_bytes(bucket_of(table, hashed)) // max(bucket_of(table, hashed).count, 1)
 
 
 cdef int usage(Request request) noexcept nogil:

@@ -10,7 +10,6 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; 
 """
 
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memchr, memcmp, memcpy, strlen
 
 from cpython.bytearray cimport PyByteArray_AS_STRING
@@ -18,6 +17,7 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from node.engine.command cimport whole
 from node.engine.crc16 cimport slot_of, tag_of
 from node.engine.glob cimport matches
+from node.engine.memory cimport free
 from node.engine.numbers cimport write_integer
 from node.engine.random cimport below, next_random
 from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of

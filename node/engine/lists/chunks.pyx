@@ -9,13 +9,12 @@ The row of chunks has room at both ends, too: no end moves what is behind it.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memmove
 
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 
 
 cdef enum:

@@ -19,7 +19,6 @@ Source: the pages of the list commands; t_list.c of Redis 7.2 for when encodings
 """
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memmove
 
 from node.compiled.listpacks cimport entry_bytes
@@ -30,7 +29,7 @@ from node.engine.lists.chunks cimport (
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.records cimport VALUE, changed_record
 from node.engine.table cimport record_at, replace
 from node.engine.values cimport Value, register_type, release

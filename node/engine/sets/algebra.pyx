@@ -9,12 +9,12 @@ Sets are asked for many members at a time, so that they are fetched from memory 
 """
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memset
 
 from node.engine.command cimport whole
 from node.engine.index cimport Index, add_new, close_index, is_indexed, open_index
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport is_big
 from node.engine.request cimport REFUSED, Key, Request

@@ -5,14 +5,13 @@ Replicas are told what SPOP took: SREM of it, or DEL when that was all.
 """
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 from libc.string cimport memset
 
 from node.engine.command cimport whole
 from node.engine.counts cimport signed_count
 from node.engine.index cimport Index, add_new, close_index, open_index
 from node.engine.items cimport read_item, skip_item
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.random cimport below
 from node.engine.records cimport is_big

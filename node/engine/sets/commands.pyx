@@ -7,11 +7,11 @@ Source: the pages of these commands; t_set.c of Redis 7.2 for the order of check
 """
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memmove
 
 from node.engine.command cimport whole
 from node.engine.items cimport find_item, item_bytes, write_item
+from node.engine.memory cimport free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport VALUE, is_big, key_bytes, key_of
 from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request

@@ -13,12 +13,12 @@ Source: the pages of the set commands; t_set.c of Redis 7.2 for when encodings c
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memcpy, memset
 
 from node.engine.buffer cimport clear, close, reserve
 from node.engine.items cimport find_item, item_bytes, read_item, skip_item, write_item
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.random cimport below
 from node.engine.records cimport (

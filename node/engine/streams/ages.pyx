@@ -9,10 +9,9 @@ by the turn, and nothing is done for this.
 """
 
 from libc.stdint cimport uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.streams.groups cimport Age, Aged, Ages
 from node.engine.streams.ids cimport StreamId, make_id
 from node.engine.streams.order cimport (

@@ -17,7 +17,6 @@ Source: rdb.c of Redis 7.2; t_stream.c, the comments in streamAppendItem; payloa
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
 from node.compiled.listpacks cimport HEADER_BYTES, Text, is_listpack, next_entry
@@ -26,7 +25,7 @@ from node.engine.files.reading cimport (
     Input, big_endian, has, read_length, read_string, refuse, skip_bytes, skip_lengths, skip_strings,
 )
 from node.engine.keyspace cimport Limits
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.elements cimport read_number
 from node.engine.streams.groups cimport (

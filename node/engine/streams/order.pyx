@@ -6,10 +6,9 @@ nothing; elsewhere those on the shorter side move. A chunk without entries is dr
 """
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memmove
 
-from node.engine.memory cimport allocate, resized
+from node.engine.memory cimport allocate, free, resized
 
 cdef enum:
     CHUNK_ENTRIES = 256

@@ -12,10 +12,9 @@ Source: https://redis.io/docs/latest/develop/data-types/streams/idempotency/; th
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.streams.ids cimport ms_of
 from node.engine.streams.names cimport add_name, find_name, take_name
 

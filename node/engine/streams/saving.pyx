@@ -7,11 +7,10 @@ a consumer without a name, as Redis 8.8 shows them, and can be claimed from it a
 """
 
 from libc.stdint cimport uint32_t, uint64_t
-from libc.stdlib cimport free
 
 from node.engine.buffer cimport Buffer, reserve
 from node.engine.files.writing cimport write_length, write_string, write_time
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group
 from node.engine.streams.ids cimport StreamId, ms_of, seq_of
 from node.engine.streams.loading cimport STREAM_2, STREAM_4, STREAM_5, version_of

@@ -2,10 +2,9 @@
 """Long strings, which are not in their records, so that many megabytes need not be copied when a part is changed."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate, give_pages, resized
+from node.engine.memory cimport allocate, free, give_pages, resized
 
 cdef enum:
     FREED_BYTES = 1 << 20  # at a time

@@ -8,11 +8,10 @@ Source: the pages of these commands; bitops.c of Redis 7.2 for the order of chec
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
 from node.engine.command cimport whole
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport STRING, STRING_BYTES_MAX, VALUE
 from node.engine.request cimport MISSING, REFUSED, Key, Request

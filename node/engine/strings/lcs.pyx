@@ -12,11 +12,10 @@ Source: the page of LCS; the bits are those of H. Hyyrö, "Bit-parallel LCS-leng
 """
 
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memset
 
 from node.engine.command cimport whole
-from node.engine.memory cimport allocate, resized
+from node.engine.memory cimport allocate, free, resized
 from node.engine.request cimport Key, Request
 from node.engine.strings.value cimport Text, longest_string, string_at
 

@@ -8,10 +8,9 @@ Source: Redis 8's pages of these commands, and its replies.
 """
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.stdlib cimport free
 
 from node.engine.command cimport whole
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport VALUE
 from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request

@@ -3,11 +3,10 @@
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdio cimport snprintf
-from libc.stdlib cimport free
 from libc.string cimport memcpy, strlen
 
 from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.request cimport of_type
 from node.engine.vectors.nodes cimport DIMENSIONS_MAX, form_bytes, give_form

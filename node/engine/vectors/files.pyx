@@ -13,7 +13,6 @@ Source: payloads that redis-server 8.8 dumped; its module API for the letters.
 
 from libc.math cimport sqrt
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
 from node.compiled.listpacks cimport Text
@@ -22,7 +21,7 @@ from node.engine.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport Input, big_endian, read_length, read_string, refuse, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace cimport Limits
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.random cimport next_random
 from node.engine.records cimport VALUE, key_bytes, key_of
 from node.engine.table cimport hash_of

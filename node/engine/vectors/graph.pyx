@@ -13,10 +13,9 @@ World graphs, algorithms 1 and 4.
 """
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.random cimport next_random
 from node.engine.records cimport value_of
 from node.engine.vectors.nodes cimport (

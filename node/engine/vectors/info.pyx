@@ -5,11 +5,10 @@ Source: Redis 8's pages of these commands, and its replies.
 """
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.stdlib cimport free
 from libc.string cimport memcmp, memset
 
 from node.engine.command cimport whole
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.random cimport below
 from node.engine.ranking cimport Place, entry_in, locate, move_on, rank_of

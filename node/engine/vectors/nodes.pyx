@@ -16,10 +16,9 @@ Source: Redis 8's page on vector sets, and VEMB … RAW there, for the forms.
 
 from libc.math cimport fabsf, roundf, sqrtf
 from libc.stdint cimport int8_t, int32_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate, block_bytes, give_block, resized, take_block
+from node.engine.memory cimport allocate, block_bytes, free, give_block, resized, take_block
 
 
 cdef extern from "../processor.h":

@@ -12,10 +12,10 @@ World graphs, algorithms 2 and 5.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memset
 
-from node.engine.memory cimport resized
+from node.engine.memory cimport free, resized
 from node.engine.table cimport prefetch
 from node.engine.vectors.nodes cimport LINKS_MAX, distance_to, links_in, node_at, slot_at
 

@@ -13,10 +13,9 @@ Source: Redis 8's pages of these commands.
 
 from libc.math cimport sqrtf
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.ranking cimport Entry, Place, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
 from node.engine.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes
 from node.engine.table cimport close_some, find, following, hash_of, insert, open_table, record_at, table_bytes, take

@@ -7,12 +7,12 @@ of infinities.
 
 from libc.math cimport isnan
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 from libc.string cimport memcpy
 
 from node.engine.command cimport whole
 from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
 from node.engine.request cimport Key, Request

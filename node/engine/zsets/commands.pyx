@@ -10,13 +10,12 @@ Source: the pages of these commands; t_zset.c of Redis 7.2 for the order of chec
 from libc.math cimport isnan
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.stdio cimport snprintf
-from libc.stdlib cimport free
 from libc.string cimport memset
 
 from node.engine.command cimport whole
 from node.engine.counts cimport signed_count
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, write_double
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport is_whole, parse_integer, write_integer
 from node.engine.random cimport below
 from node.engine.popping cimport Wanted, read_wanted

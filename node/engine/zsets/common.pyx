@@ -2,13 +2,12 @@
 """What the commands of sorted sets share: the set at a key, its last member's end, replies of members."""
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free
 from libc.string cimport memset
 
 from node.engine.buffer cimport Buffer, close
 from node.engine.doubles cimport parse_double
 from node.engine.items cimport read_item, skip_item
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.records cimport VALUE, is_big, key_bytes, key_of
 from node.engine.request cimport of_type
 from node.engine.values cimport release

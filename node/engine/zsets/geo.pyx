@@ -7,10 +7,9 @@ GEOADD is a ZADD of the scores that it works out, and this is what replicas are 
 from libc.math cimport llrint
 from libc.stdint cimport int64_t
 from libc.stdio cimport snprintf
-from libc.stdlib cimport free
 
 from node.engine.command cimport whole
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport write_integer
 from node.engine.request cimport REFUSED, Key, Request
 from node.engine.zsets.commands cimport CH, NX, XX, set_scores

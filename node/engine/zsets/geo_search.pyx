@@ -8,11 +8,11 @@ find millions.
 
 from libc.stdint cimport INT32_MAX, INT64_MIN, int64_t
 from libc.stdio cimport snprintf
-from libc.stdlib cimport free, qsort
+from libc.stdlib cimport qsort
 
 from node.engine.command cimport whole
 from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate, resized
+from node.engine.memory cimport allocate, free, resized
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport DOUBLE, new_record
 from node.engine.request cimport REFUSED, Key, Request

@@ -18,12 +18,11 @@ Source: the pages of the sorted set commands; t_zset.c of Redis 7.2 for when enc
 
 from libc.math cimport INFINITY, nextafter
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memmove
 
 from node.engine.buffer cimport append, reserve
 from node.engine.items cimport find_item, item_bytes, read_item, skip_item, write_item
-from node.engine.memory cimport allocate
+from node.engine.memory cimport allocate, free
 from node.engine.records cimport (
     DOUBLE, VALUE, changed_record, double_of, free_record, key_bytes, key_of, new_record, stretched_record,
     value_bytes, value_of,

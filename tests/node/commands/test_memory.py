@@ -118,7 +118,7 @@ def test_doctor_has_nothing_to_say_of_little(client):
 
 def test_doctor_finds_fragmentation_and_a_peak(client, monkeypatch):
     watch = MemoryWatch(int, int)
-    watch._program_bytes, watch.peak_bytes = 0, 100 << 20
+    watch.peak_bytes = 100 << 20
     monkeypatch.setattr(watch, "glance", lambda: Usage(20 << 20, 90 << 20, 80 << 20))
     report = MemoryReport(watch, client.node.databases, list, int, int)
     advice = report.advice()

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import subprocess
 import sys
+import time
+import timeit
 
 import pytest
 
+from node.compiled.python_heap import count_python_heap
 from node.observe import memory
 from node.observe.memory import MemoryWatch, Usage
 
@@ -17,6 +19,7 @@ MB = 1 << 20
 
 @pytest.mark.parametrize("size", [100, 3000, 500_000], ids=["python's blocks", "heap", "mappings"])
 def test_what_is_made_is_counted_and_what_is_freed_no_more(size):
+    count_python_heap()
     gc.collect()
     before = memory.usage().used_bytes
     data = [bytes([65]) * (size + number % 7) for number in range(20 * MB // size)]
@@ -31,6 +34,7 @@ def test_what_is_made_is_counted_and_what_is_freed_no_more(size):
 
 LOOK = f"""
 from node.observe import memory
+memory.MemoryWatch(int, int)
 data = b"x" * {30 * MB}
 print(*memory.usage(), memory.total_bytes())
 """
@@ -46,7 +50,6 @@ def test_what_is_used_is_resident():
 
 def test_a_look_costs_no_more_than_its_share(monkeypatch):
     watch = MemoryWatch(int, int)
-    watch._program_bytes = 0
     now_s, looks = 100.0, 0
 
     def usage() -> Usage:
@@ -67,47 +70,45 @@ def test_a_look_costs_no_more_than_its_share(monkeypatch):
     assert watch.look() == Usage(3, 3)
 
 
-def test_the_program_and_lua_are_not_counted(monkeypatch):
-    """Nor do they hide anything: what is there after the start is told, less what scripts hold."""
-    monkeypatch.setattr(memory, "usage", lambda: Usage(27 * MB, 40 * MB))
-    scripts_bytes = 0
-    watch = MemoryWatch(lambda: scripts_bytes, int)
+def test_the_program_is_not_counted(monkeypatch):
+    monkeypatch.setattr(memory, "usage", lambda: Usage(20 * MB, 40 * MB, 27 * MB))
+    watch = MemoryWatch(lambda: 4 * MB, int)
     watch.started()
-    assert watch.look() == Usage(0, 40 * MB)
-    monkeypatch.setattr(memory, "usage", lambda: Usage(37 * MB, 50 * MB))
-    scripts_bytes = 4 * MB
-    assert watch.look() == Usage(6 * MB, 50 * MB)
+    assert watch.look() == Usage(0, 40 * MB, 27 * MB)
+    monkeypatch.setattr(memory, "usage", lambda: Usage(26 * MB, 50 * MB, 37 * MB))
+    assert watch.look() == Usage(6 * MB, 50 * MB, 37 * MB)
     assert watch.beside_bytes == 31 * MB
     monkeypatch.setattr(memory, "private_bytes", lambda: 45 * MB)
-    assert watch.most_bytes() == 22 * MB  # 8 of them perhaps of buffers that nobody has touched
+    assert watch.most_bytes() == 29 * MB  # with 8 for buffers that nobody has touched
 
 
-def test_every_glibc_tells_of_its_heap():
-    """Before 2.33 there is no mallinfo2."""
-    python = memory._PythonAllocator(ctypes.CDLL(None))
-    new = memory.heap_by_mallinfo2(ctypes.CDLL(None))
-    old = memory.heap_by_malloc_info(ctypes.CDLL(None), python.written)
-    assert old() == pytest.approx(new(), rel=0.02)
-    data = [bytes(3000 + number % 700) for number in range(10_000)]
-    full = old()
-    assert full == pytest.approx(new(), rel=0.02)
+def test_the_heap_of_lua_is_not_counted(client):
+    client.call("EVAL", "return 1", 0)
+    before = memory.usage().used_bytes
+    client.call("EVAL", "return #string.rep('x', 2000000)", 0)
+    assert client.node.scripting.memory_bytes() > 2_000_000
+    assert memory.usage().used_bytes - before < MB / 4
+
+
+def test_a_fragmented_heap_makes_a_look_no_slower():
+    """The C library's own statistics visit each of the 50,000 free chunks."""
+
+    def cost_s() -> float:
+        return min(timeit.repeat(memory.usage, timer=time.thread_time, number=1, repeat=20))
+
+    data = [bytes(600 + number % 300) for number in range(100_000)]
+    whole_s = cost_s()
     del data[::2]
-    assert full - old() == pytest.approx(5000 * 3350, rel=0.1)
+    assert cost_s() < 1.5 * whole_s + 0.0001
 
 
-def test_without_statistics_of_the_heap_what_python_freed_is_seen(monkeypatch):
-    """With musl."""
-    monkeypatch.setattr(memory, "_HEAP_BYTES", None)
-    data = [bytes(200 + number % 99) for number in range(100_000)]
-    full = memory.usage().used_bytes
-    del data[::2]
-    assert full - memory.usage().used_bytes == pytest.approx(50_000 * 290, rel=0.15)
-    assert "which does not tell" in memory.statistics()
+def test_the_debug_allocator_of_python_is_left_alone():
+    """Its pointers are not the C library's, which would crash when asked for their size."""
+    subprocess.run([sys.executable, "-X", "dev", "-c", LOOK], capture_output=True, check=True)
 
 
 def test_peak_is_the_most_of_all_looks(monkeypatch):
     watch = MemoryWatch(int, int)
-    watch._program_bytes = 0
     figures = iter([9 << 40, 1])
     monkeypatch.setattr(memory, "usage", lambda: Usage(next(figures), 0))
     watch.look()
