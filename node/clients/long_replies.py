@@ -1,61 +1,83 @@
-"""Replies that take long to put together: made in slices, between which others are served."""
+"""Replies that take long to build. They are built in slices and sent in chunks, with other clients served in
+between. The client that asked is blocked meanwhile; one in a transaction or a script is answered at once.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from itertools import chain
+from typing import TypeVar
 
 from node.base.clock import Clock
 from node.base.timers import Timers
 from node.clients.registry import POSTPONED, Clients
 from node.session.session import Block, Session
 
-SLICE_S = 0.0005
+SLICE_S = 0.00025
+ITEMS_AT_ONCE = 32
+
+Item = TypeVar("Item")
+Finish = Callable[[list[bytes]], list[bytes]]
+"""Turns the chunks that the slices have built into those of the reply."""
 
 
-class _Making:
-    """One reply under way, and who waits for it."""
+class _Building:
+    """One reply in progress, and the clients that wait for it."""
 
-    def __init__(self, pieces: Iterator[bytes], finish: Callable[[list[bytes]], bytes]) -> None:
+    def __init__(self, pieces: Iterator[bytes], finish: Finish) -> None:
         self._pieces, self._finish = pieces, finish
-        self._made: list[bytes] = []
+        self._chunks: list[bytes] = []
         self.waiting: dict[Session, None] = {}
 
-    def go_on(self) -> bytes | None:
-        """For a slice. The reply, when it is whole."""
+    def run_slice(self) -> list[bytes] | None:
+        """Returns the reply's chunks when it is complete."""
         end_s = time.monotonic() + SLICE_S
+        built = []
         for piece in self._pieces:
-            self._made.append(piece)
+            built.append(piece)
             if time.monotonic() > end_s:
+                self._chunks.append(b"".join(built))
                 return None
-        return self._finish(self._made)
+        return self._finish([*self._chunks, b"".join(built)])
 
 
 class LongReplies:
-    """One per node."""
+    """One per node. Its methods return what the handler returns."""
 
     def __init__(self, clock: Clock, clients: Clients, timers: Timers) -> None:
         self._clock = clock
         self._clients = clients
         self._timers = timers
-        self._under_way: dict[Hashable, _Making] = {}
+        self._in_progress: dict[Hashable, _Building] = {}
+
+    def array(
+        self, session: Session, items: Sequence[Item], encode: Callable[[Item], bytes]
+    ) -> bytes | Block:
+        """An array of `items`; a short one is built at once."""
+        return self.each(session, b"*%d\r\n" % len(items), items, encode)
+
+    def each(
+        self, session: Session, head: bytes, items: Sequence[Item], encode: Callable[[Item], bytes]
+    ) -> bytes | Block:
+        """`head`, then each of `items`; a short reply is built at once."""
+        pieces = chain([head], map(encode, items))
+        return b"".join(pieces) if len(items) <= ITEMS_AT_ONCE else self.answer(session, pieces)
 
     def answer(
-        self,
-        session: Session,
-        name: Hashable,
-        pieces: Iterator[bytes],
-        finish: Callable[[list[bytes]], bytes],
+        self, session: Session, pieces: Iterator[bytes], finish: Finish = list, shared_as: Hashable = None
     ) -> bytes | Block:
-        """What a handler returns whose reply `finish` makes of `pieces`. All who ask for the same `name`
-        meanwhile get the same. A client that is alone, or cannot wait, gets it at once.
+        """The reply that consists of `pieces`. An empty piece only marks a point where a slice may end.
+
+        Clients that give the same `shared_as` meanwhile get the same reply. A lone client never waits.
         """
         if session.deny_blocking or len(self._clients.sessions) <= 1:
-            return finish(list(pieces))
-        if name not in self._under_way:
-            self._under_way[name] = _Making(pieces, finish)
+            return b"".join(finish(list(pieces)))
+        name = session if shared_as is None else shared_as
+        if name not in self._in_progress:
+            self._in_progress[name] = _Building(pieces, finish)
             self._later(name)
-        waiting = self._under_way[name].waiting
+        waiting = self._in_progress[name].waiting
         waiting[session] = None
         return Block(POSTPONED, None, lambda: b"", lambda: waiting.pop(session), may_time_out=False)
 
@@ -63,9 +85,11 @@ class LongReplies:
         self._timers.at(self._clock.update() + 1, lambda: self._work(name))
 
     def _work(self, name: Hashable) -> None:
-        reply = self._under_way[name].go_on()
-        if reply is None:
+        building = self._in_progress[name]
+        chunks = building.run_slice() if building.waiting else []
+        if chunks is None:
             self._later(name)
             return
-        for session in list(self._under_way.pop(name).waiting):
-            self._clients.unblock(session, reply)
+        del self._in_progress[name]
+        for session in list(building.waiting):
+            self._clients.unblock_paced(session, chunks)

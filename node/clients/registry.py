@@ -85,6 +85,13 @@ class Clients:
             session.transport.send(admitted)
         session.transport.resume()
 
+    def unblock_paced(self, session: Session, chunks: list[bytes]) -> None:
+        """Like `unblock`, with a long reply that is not an error."""
+        self.end_block(session)
+        if session.admitted(chunks[0]) is not None:
+            session.transport.send_paced(chunks)
+        session.transport.resume()
+
     def end_block(self, session: Session) -> None:
         """Forgets what `session` waits for."""
         block, session.blocked = session.blocked, None

@@ -12,6 +12,7 @@ from node.acl.selector import Selector
 from node.acl.service import Acl
 from node.acl.user import User
 from node.base.errors import CommandError
+from node.clients.long_replies import LongReplies
 from node.compiled.client_lines import client_line
 from node.registry.args import integer
 from node.registry.help import help_reply
@@ -20,6 +21,7 @@ from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, contain
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
 from node.session.call import Call
+from node.session.session import Block
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS
@@ -120,19 +122,21 @@ def _limits_of(selector: Selector) -> list[tuple[bytes, bytes]]:
 
 
 @command(
-    b"ACL|LIST", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
+    b"ACL|LIST", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
+    complexity=_OVER_USERS,
 )  # fmt: skip
-def list_(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
+def list_(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
     """Describes all users, as files do."""
-    return bulks(user.line() for user in acl.sorted_users())
+    return replies.array(call.session, acl.sorted_users(), lambda user: bulk(user.line()))
 
 
 @command(
-    b"ACL|USERS", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
+    b"ACL|USERS", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
+    complexity=_OVER_USERS,
 )  # fmt: skip
-def users(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
+def users(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
     """Names all users."""
-    return bulks(user.name for user in acl.sorted_users())
+    return replies.array(call.session, acl.sorted_users(), lambda user: bulk(user.name))
 
 
 @command(b"ACL|WHOAMI", arity=2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
@@ -204,17 +208,17 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
 
 
 @command(
-    b"ACL|LOG", arity=-2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl,
+    b"ACL|LOG", arity=-2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
     complexity="O(N), N: entries returned",
 )  # fmt: skip
-def log(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def log(acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Tells what was denied lately, or forgets it."""
     _check_at_most(argv, 3)
     if len(argv) == 3 and argv[2].upper() == b"RESET":
         acl.log.entries.clear()
         return OK
     count = max(integer(argv[2]), 0) if len(argv) == 3 else _ENTRIES
-    return array([_told(entry, call) for entry in acl.log.entries[:count]])
+    return replies.array(call.session, acl.log.entries[:count], lambda entry: _told(entry, call))
 
 
 def _told(entry: Entry, call: Call) -> bytes:

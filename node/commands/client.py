@@ -74,15 +74,25 @@ def info(call: Call, argv: list[bytes]) -> bytes:
 def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Describes open connections."""
     asked = Asked(call.session, acl, call.now_ms)
-    listed = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
-    caller, now_ms, verbatim = call.session, call.now_ms, call.reply.verbatim
-    if len(listed) <= LISTED_AT_ONCE:
-        return verbatim(client_lines(listed, now_ms, caller, argv))
-    own = client_line(caller, now_ms, argv)  # before it waits
-    lines = (
-        own if each is caller else client_line(each, now_ms) for each in listed if each.id in clients.sessions
-    )
-    return replies.answer(caller, caller, lines, lambda made: verbatim(b"\n".join([*made, b""])))
+    candidates, fits = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
+    caller, now_ms, encoder = call.session, call.now_ms, call.reply
+    is_filtered = len(argv) > 2
+    if len(candidates) <= LISTED_AT_ONCE:
+        listed = list(filter(fits, candidates)) if is_filtered else candidates
+        return encoder.verbatim(client_lines(listed, now_ms, caller, argv))
+    own = client_line(caller, now_ms, argv) + b"\n" if fits(caller) else b""  # before it is blocked
+
+    def line(session: Session) -> bytes:
+        if session is caller:
+            return own
+        if session.id not in clients.sessions or (is_filtered and not fits(session)):
+            return b""
+        return client_line(session, now_ms) + b"\n"
+
+    def framed(chunks: list[bytes]) -> list[bytes]:
+        return [encoder.verbatim_head(sum(map(len, chunks))), *chunks, b"\r\n"]
+
+    return replies.answer(caller, map(line, candidates), framed)
 
 
 # What a client says of itself
@@ -208,7 +218,8 @@ def kill(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
         _kill(killed, caller)
         return OK
     asked = Asked(caller, acl, call.now_ms)
-    killed = chosen(clients, asked, argv[2:], skip_me=True, not_an_id=NOT_POSITIVE_ID)
+    candidates, fits = chosen(clients, asked, argv[2:], skip_me=True, not_an_id=NOT_POSITIVE_ID)
+    killed = list(filter(fits, candidates))
     _kill(killed, caller)
     return number(len(killed))
 

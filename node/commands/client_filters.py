@@ -8,7 +8,7 @@ Source: https://valkey.io/commands/client-list/, https://valkey.io/commands/clie
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import NamedTuple
 
 from node.acl.service import Acl
@@ -53,14 +53,17 @@ def session_type(session: Session) -> bytes:
     return b"normal" if session.subscriptions is None else b"pubsub"
 
 
-def chosen(
-    clients: Clients, asked: Asked, words: list[bytes], *, skip_me: bool, not_an_id: bytes
-) -> list[Session]:
-    """The clients that fit `words`, all when there are none. `skip_me` is whether that leaves out who asks,
-    as long as SKIPME does not say; `not_an_id` is the error for what is not an id. Raises CommandError.
+class Chosen(NamedTuple):
+    """The clients that a request concerns are the `candidates` for which `fits` is true."""
+
+    candidates: list[Session]
+    fits: Wanted
+
+
+def chosen(clients: Clients, asked: Asked, words: list[bytes], *, skip_me: bool, not_an_id: bytes) -> Chosen:
+    """Parses the filters in `words`; without any, all clients fit. `skip_me` is the default of SKIPME, and
+    `not_an_id` the error for an invalid id. Raises CommandError.
     """
-    if not words and not skip_me:
-        return list(clients.sessions.values())
     wanted: dict[bytes, Wanted] = {}
     ids: dict[bytes, dict[int, None]] = {}
     place = 0
@@ -79,17 +82,18 @@ def chosen(
         else:
             wanted[option] = _filter(asked, option, value)
         place += 2
-    candidates: Iterable[Session] = clients
     if b"ID" in ids:
         candidates = [clients.sessions[number] for number in ids[b"ID"] if number in clients.sessions]
+    else:
+        candidates = list(clients.sessions.values())
     left_out = ids.get(b"NOT-ID", {})
-    return [
-        session
-        for session in candidates
-        if session.id not in left_out
-        and not (skip_me and session is asked.caller)
-        and all(fits(session) for fits in wanted.values())
-    ]
+
+    def fits(session: Session) -> bool:
+        if session.id in left_out or (skip_me and session is asked.caller):
+            return False
+        return all(passes(session) for passes in wanted.values())
+
+    return Chosen(candidates, fits)
 
 
 def _read_ids(words: list[bytes], place: int, ids: dict[int, None], not_an_id: bytes) -> int:

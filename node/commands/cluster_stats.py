@@ -1,7 +1,7 @@
 """CLUSTER SLOT-STATS: counters by slot.
 
-Keys are counted always, those of all databases, and memory is estimated from a few keys of a slot whenever it
-is asked for. The rest (`node.observe.slot_counters`) costs every command something and is there while
+Keys are always counted, over all databases. Memory is estimated on request, from a few keys of each slot. The
+other counters (`node.observe.slot_counters`) slow down every command, so they exist only while
 cluster-slot-stats-enabled is yes.
 
 Source: https://valkey.io/commands/cluster-slot-stats/; memory-bytes is of Redis 8.2, operations our own.
@@ -9,25 +9,26 @@ Source: https://valkey.io/commands/cluster-slot-stats/; memory-bytes is of Redis
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator
 
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.clients.long_replies import LongReplies
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import slot_argument
-from node.compiled.slot_stats import key_counts, memory_bytes, rows
+from node.compiled.slot_stats import Report
 from node.compiled.slots import Slots
-from node.observe.slot_counters import COUNTED, SlotCounters
+from node.observe.slot_counters import SlotCounters
 from node.registry.args import SYNTAX, bounded
 from node.registry.spec import LOADING, STALE, command
 from node.session.call import Call
 from node.session.session import Block
 
 MAX_LIMIT = 16384
-SLOTS_AT_ONCE = 512
+SLOTS_AT_ONCE = 64
 SAMPLED_KEYS_MAX = 16
 SAMPLED_KEYS_ALL = 16384
-"""At most so many keys of all slots of a request are looked at, and at least one of each slot."""
+"""A request measures at most this many keys, and at least one of each slot."""
 
 
 @command(
@@ -41,50 +42,43 @@ def slot_stats(
 ) -> bytes | Block:
     """Returns an array of slot usage statistics for slots assigned to the current node."""
     mine = access.cluster.core.state.my_primary
-    owned = list(mine.slots) if mine is not None else []
+    owned = SlotSet() if mine is None else mine.slots
     form = argv[2].upper()
+    totals = counters.totals or {}
+    metric, descending = None, False
     if form == b"SLOTSRANGE" and len(argv) == 5:
         first, last = slot_argument(argv[3]), slot_argument(argv[4])
         if first > last:
             raise CommandError(b"ERR Start slot number %d is greater than end slot number %d" % (first, last))
-        wanted = [slot for slot in owned if first <= slot <= last]
+        slots, limit = owned & SlotSet.from_ranges([(first, last)]), MAX_LIMIT
     elif form == b"ORDERBY":
-        values = _metric(_filled(call), counters, argv[3].lower().decode("latin-1"), _samples(len(owned)))
+        metric = argv[3].lower().decode("latin-1")
+        if metric not in ("key-count", "memory-bytes", *totals):
+            raise CommandError(b"ERR Unrecognized sort metric for ORDERBY.")
+        first, last, slots = 0, SLOT_COUNT - 1, owned
         limit, descending = _order(argv)
-        wanted = (
-            sorted(owned, key=values.__getitem__, reverse=descending)[:limit] if values else owned[:limit]
-        )
     else:
         raise CommandError(SYNTAX)
-    samples, has_maps = _samples(len(wanted)), call.reply.version == 3
+    count = len(slots)
+    rows = min(count, limit)
+    samples = _samples(count if metric == "memory-bytes" else rows)
+    report = Report(totals, count, samples, call.reply.version == 3, metric, descending)
 
-    def reply(slots: list[int]) -> bytes:
-        return rows(_filled(call), slots, counters.totals or {}, samples, has_maps)
+    def pieces() -> Iterator[bytes]:
+        yield b"*%d\r\n" % rows
+        bitmap = slots.bitmap()
+        step = SLOTS_AT_ONCE if metric == "memory-bytes" else 16 * SLOTS_AT_ONCE  # others cost less
+        for start in range(first, last + 1, step):
+            report.add(_filled(call), bitmap, start, min(start + step, last + 1))
+            yield b""
+        for done in range(0, rows, SLOTS_AT_ONCE):
+            yield report.rows(_filled(call), min(SLOTS_AT_ONCE, rows - done))
 
-    if len(wanted) <= SLOTS_AT_ONCE:
-        return reply(wanted)
-    parts = (wanted[at : at + SLOTS_AT_ONCE] for at in range(0, len(wanted), SLOTS_AT_ONCE))
-    pieces = (reply(part).partition(b"\r\n")[2] for part in parts)  # each without its head
-    head = b"*%d\r\n" % len(wanted)
-    return replies.answer(call.session, call.session, pieces, lambda made: b"".join([head, *made]))
+    return b"".join(pieces()) if count <= SLOTS_AT_ONCE else replies.answer(call.session, pieces())
 
 
 def _filled(call: Call) -> list[Slots]:
     return [database.slots for database in call.databases if database.count]
-
-
-def _metric(databases: list[Slots], counters: SlotCounters, name: str, samples: int) -> Sequence[int]:
-    """What to order by, for each slot; nothing where no database has keys.
-
-    Raises CommandError for what is not counted.
-    """
-    if name == "key-count":
-        return key_counts(databases)
-    if name == "memory-bytes":
-        return memory_bytes(databases, samples)
-    if name in COUNTED and counters.totals is not None:
-        return counters.totals[name]
-    raise CommandError(b"ERR Unrecognized sort metric for ORDERBY.")
 
 
 def _order(argv: list[bytes]) -> tuple[int, bool]:
@@ -111,5 +105,5 @@ def _order(argv: list[bytes]) -> tuple[int, bool]:
 
 
 def _samples(slots: int) -> int:
-    """Of how many keys of each slot the size is looked at."""
+    """How many keys of each slot are measured."""
     return max(1, min(SAMPLED_KEYS_MAX, SAMPLED_KEYS_ALL // max(1, slots)))

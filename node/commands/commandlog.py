@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.observe.commandlog import CallLog, CommandLog
+from node.clients.long_replies import LongReplies
+from node.observe.commandlog import CallLog, CommandLog, LoggedCall
 from node.registry.args import within
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, STALE, command, container
-from node.resp.encode import OK, array, bulk, bulks
+from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 from node.session.call import Call
+from node.session.session import Block
 
 _FLAGS = ADMIN | LOADING | STALE
 _ALL_NODES = "request_policy:all_nodes"
@@ -29,35 +31,22 @@ container(
 
 
 @command(
-    b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
+    b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=(CommandLog, LongReplies),
     complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
 )  # fmt: skip
-def get(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
+def get(logs: CommandLog, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of the slow log."""
     if len(argv) > 3:
         raise CommandError(
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try SLOWLOG HELP." % argv[1][:128]
         )
     count = within(argv[2], -1, INT64_MAX, _COUNT_RANGE) if len(argv) == 3 else _DEFAULT_COUNT
-    return _entries(logs.slow, count)
+    return replies.array(call.session, logs.slow.latest(count), _entry)
 
 
-def _entries(log: CallLog, count: int) -> bytes:
-    return array(
-        [
-            array(
-                [
-                    number(entry.id),
-                    number(entry.at_s),
-                    number(entry.cost),
-                    bulks(entry.argv),
-                    bulk(entry.address),
-                    bulk(entry.name),
-                ]
-            )
-            for entry in log.latest(count)
-        ]
-    )
+def _entry(entry: LoggedCall) -> bytes:
+    numbers = b"*6\r\n:%d\r\n:%d\r\n:%d\r\n" % (entry.id, entry.at_s, entry.cost)
+    return numbers + bulks(entry.argv) + bulk(entry.address) + bulk(entry.name)
 
 
 @command(
@@ -110,13 +99,13 @@ def _log(logs: CommandLog, name: bytes) -> CallLog:
 
 
 @command(
-    b"COMMANDLOG|GET", arity=4, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
+    b"COMMANDLOG|GET", arity=4, group="server", since="8.1.0", flags=_FLAGS, needs=(CommandLog, LongReplies),
     complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
 )  # fmt: skip
-def get_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
+def get_of(logs: CommandLog, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of one of the logs."""
     count = within(argv[2], -1, INT64_MAX, _COUNT_RANGE)
-    return _entries(_log(logs, argv[3]), count)
+    return replies.array(call.session, _log(logs, argv[3]).latest(count), _entry)
 
 
 @command(

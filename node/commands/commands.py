@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from node.base.errors import CommandError
 from node.clients.long_replies import LongReplies
 from node.registry.args import SYNTAX
-from node.registry.docs import command_docs, command_info, in_category, key_flags
+from node.registry.docs import command_info, docs_pieces, in_category, info_pieces, key_flags
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag
 from node.registry.registry import Command, Table
@@ -29,24 +29,22 @@ _UNORDERED = ("nondeterministic_output_order",)
 )  # fmt: skip
 def command_(table: Table, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
     """Describes all commands."""
-    return _of_all(table, replies, call, command_info, array)
+    return _of_all(table, replies, call, info_pieces)
 
 
 def _of_all(
     table: Table,
     replies: LongReplies,
     call: Call,
-    describe: Callable[[Command, Encoder], bytes],
-    join: Callable[[list[bytes]], bytes],
+    describe: Callable[[list[Command], Encoder], Iterator[bytes]],
 ) -> bytes | Block:
-    """Kept: a cluster's client asks for COMMAND when it connects, and redis-cli for the documentation."""
-    encoder, kept = call.reply, table.descriptions
-    name = (describe, encoder.version)
+    """Cached, because cluster clients send COMMAND whenever they connect, and redis-cli COMMAND DOCS."""
+    kept, name = table.descriptions, (describe, call.reply.version)
     if name in kept:
         return kept[name]
-    pieces = (describe(each, encoder) for each in list(table.commands.values()))
+    pieces = describe(list(table.commands.values()), call.reply)
     return replies.answer(
-        call.session, (id(kept), name), pieces, lambda made: kept.setdefault(name, join(made))
+        call.session, pieces, lambda chunks: [kept.setdefault(name, b"".join(chunks))], (id(kept), name)
     )
 
 
@@ -78,16 +76,9 @@ def info(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> b
 def docs(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
     if len(argv) == 2:
-        encoder = call.reply  # a piece is the name and the documentation
-        return _of_all(
-            table, replies, call, _named_docs, lambda made: encoder.map([(each, b"") for each in made])
-        )
+        return _of_all(table, replies, call, docs_pieces)
     found = [each for name in argv[2:] if (each := table.find(name)) is not None]
-    return call.reply.map([(bulk(each.title), command_docs(each, call.reply)) for each in found])
-
-
-def _named_docs(described: Command, encoder: Encoder) -> bytes:
-    return bulk(described.title) + command_docs(described, encoder)
+    return b"".join(docs_pieces(found, call.reply))
 
 
 @command(

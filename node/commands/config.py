@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 from node.base.errors import CommandError
+from node.clients.long_replies import LongReplies
 from node.config.config import Config
 from node.config.table import ENABLE_PROTECTED_CONFIGS
 from node.keyspace.disposal import Disposal
@@ -17,6 +20,7 @@ from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, contain
 from node.resp.encode import OK, bulk
 from node.session.call import Call
 from node.session.locality import may_use
+from node.session.session import Block
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
@@ -25,21 +29,19 @@ container(b"CONFIG", group="server", since="2.0.0", summary="A container for com
 
 
 @command(
-    b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=Config,
+    b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, LongReplies),
     complexity="O(N), N: directives",
 )  # fmt: skip
-def get(config: Config, call: Call, argv: list[bytes]) -> bytes:
+def get(config: Config, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""
     if argv[2:] != [b"*"]:
-        return _encoded(config, call, argv[2:])
-    version = call.reply.version
-    if version not in config.answers:  # exporters and consoles ask again and again
-        config.answers[version] = _encoded(config, call, [b"*"])
-    return config.answers[version]
-
-
-def _encoded(config: Config, call: Call, patterns: list[bytes]) -> bytes:
-    return call.reply.map([(bulk(name), bulk(value)) for name, value in config.get(patterns)])
+        return call.reply.map([(bulk(name), bulk(value)) for name, value in config.get(argv[2:])])
+    kept, version = config.answers, call.reply.version
+    if version in kept:  # exporters and consoles ask again and again
+        return kept[version]
+    count, pairs = config.get_all()
+    pieces = chain([call.reply.map_head(count)], (bulk(name) + bulk(value) for name, value in pairs))
+    return replies.answer(call.session, pieces, lambda chunks: [kept.setdefault(version, b"".join(chunks))])
 
 
 @command(

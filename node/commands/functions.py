@@ -6,6 +6,7 @@ Source: https://redis.io/commands/?group=scripting
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.clients.long_replies import LongReplies
 from node.commands.scripting import declare_kill
 from node.keyspace.changes import EventClass
 from node.registry.args import syntax_error
@@ -34,6 +35,7 @@ from node.scripting.libraries import Library
 from node.scripting.script_flags import FLAGS
 from node.scripting.service import Scripting
 from node.session.call import Call
+from node.session.session import Block
 from node.values.glob import compile_glob
 
 _CATEGORIES = ("scripting",)
@@ -116,9 +118,9 @@ def function_flush(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes
 @command(
     b"FUNCTION|LIST", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
     complexity="O(N), N: functions", tips=("nondeterministic_output_order",),
-    needs=Scripting,
+    needs=(Scripting, LongReplies),
 )  # fmt: skip
-def function_list(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
+def function_list(scripting: Scripting, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Returns the libraries with their functions, and on request their code."""
     with_code, pattern = False, None
     words = iter(argv[2:])
@@ -134,9 +136,8 @@ def function_list(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
             raise CommandError(b"ERR Unknown argument %b" % word)
     matches = None if pattern is None else compile_glob(pattern, nocase=True)
     libraries = () if scripting.loaded is None else scripting.libraries.by_name.values()  # starts no Lua
-    return array(
-        [_described(call, lib, with_code) for lib in libraries if matches is None or matches(lib.name)]
-    )
+    listed = [library for library in libraries if matches is None or matches(library.name)]
+    return replies.array(call.session, listed, lambda library: _described(call, library, with_code))
 
 
 def _described(call: Call, library: Library, with_code: bool) -> bytes:

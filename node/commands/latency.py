@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.clients.long_replies import LongReplies
 from node.observe.commandstats import Timing
 from node.observe.latency import Latency
 from node.registry.help import help_reply
@@ -11,6 +12,7 @@ from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, contain
 from node.resp.encode import array, bulk
 from node.resp.encode import integer as number
 from node.session.call import Call
+from node.session.session import Block
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _TIPS = ("nondeterministic_output", "request_policy:all_nodes", "response_policy:special")
@@ -75,13 +77,16 @@ def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|HISTOGRAM", arity=-2, group="server", since="7.0.0", flags=_FLAGS, tips=_TIPS,
-    needs=(Table, Timing),
+    needs=(Table, Timing, LongReplies),
     complexity="O(N), N: commands",
 )  # fmt: skip
-def histogram(table: Table, timing: Timing, call: Call, argv: list[bytes]) -> bytes:
+def histogram(
+    table: Table, timing: Timing, replies: LongReplies, call: Call, argv: list[bytes]
+) -> bytes | Block:
     """Returns how many calls of commands took how long, cumulated."""
     told = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
-    return call.reply.map([(bulk(each.title), _distribution(call, each)) for each in told])
+    head = call.reply.map_head(len(told))
+    return replies.each(call.session, head, told, lambda each: bulk(each.title) + _distribution(call, each))
 
 
 def _named(table: Table, names: list[bytes]) -> list[Command]:

@@ -21,7 +21,7 @@ import sys
 FLAGS = b"bcdeirtuxABEIMNOPRSTU"
 """The letters that `flags` may have, here or at Redis and Valkey."""
 
-LISTED_AT_ONCE = 400
+LISTED_AT_ONCE = 128
 """More clients than these take a millisecond: CLIENT LIST lets others be served between them."""
 
 cdef enum:

@@ -18,7 +18,7 @@ from node.compiled.client_lines import LISTED_AT_ONCE
 
 _NAMES = (
     b"CLIENT|INFO", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES", b"CLUSTER|SHARDS",
-    b"CLUSTER|SLOTS", b"CONFIG|GET", b"MEMORY|STATS", b"ROLE", b"SLOWLOG|GET", b"SLOWLOG|LEN",
+    b"CLUSTER|SLOTS", b"MEMORY|STATS", b"ROLE", b"SLOWLOG|LEN",
 )
 
 
@@ -45,8 +45,19 @@ cdef int info(Plane plane) except -2:
     return plane.reply(b"\r\n", 2)
 
 
+# A long reply may block the client (`node.clients.long_replies`), which only the dispatcher can do.
+
+
 cdef int client_list(Plane plane) except -2:
     return PASS if len((<Entrance> plane.entrance)._sessions) > LISTED_AT_ONCE else run(plane)
+
+
+cdef int config_get(Plane plane) except -2:
+    return PASS if plane.is_word(2, b"*") else run(plane)
+
+
+cdef int slowlog_get(Plane plane) except -2:
+    return PASS if plane.count > 2 and plane.sizes[2] > 1 else run(plane)  # a count of two digits, or -1
 
 
 def install(Plane plane not None, info_) -> None:
@@ -55,4 +66,6 @@ def install(Plane plane not None, info_) -> None:
     for name in _NAMES:
         declare(plane, name, run).is_of_session = True
     declare(plane, b"CLIENT|LIST", client_list).is_of_session = True
+    declare(plane, b"CONFIG|GET", config_get).is_of_session = True
+    declare(plane, b"SLOWLOG|GET", slowlog_get).is_of_session = True
     declare(plane, b"INFO", info).is_of_session = True

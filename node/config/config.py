@@ -7,7 +7,7 @@ of its own and refreshes it in a hook (`on_change`).
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from node.base.errors import CommandError
@@ -52,7 +52,7 @@ class Config:
     def store(self, directive: Directive[T], value: T) -> None:
         """Set a value with no checks or hooks: at the start, and after commands (REPLICAOF) that did it."""
         self._values[directive] = value
-        self.answers.clear()
+        self.answers = {}
 
     def on_change(self, directive: Directive[T], hook: Callable[[T], None]) -> None:
         """Call `hook` with each new value that CONFIG SET gives; it may raise ConfigError to refuse it.
@@ -86,6 +86,12 @@ class Config:
                 directive = BY_NAME[name.lower()]
                 found.setdefault(name.lower(), (name, directive.format(self._values[directive])))
         return list(found.values())
+
+    def get_all(self) -> tuple[int, Iterator[tuple[bytes, bytes]]]:
+        """The number of pairs in CONFIG GET *, and the pairs: the present values, formatted on demand."""
+        values = self._values.copy()
+        shown = [(name, directive) for name, directive in BY_NAME.items() if not directive.hidden]
+        return len(shown), ((name, directive.format(values[directive])) for name, directive in shown)
 
     def _names(self, pattern: bytes) -> list[bytes]:
         """The names `pattern` means; one without magic is given back in the case the client wrote it in."""
@@ -137,7 +143,7 @@ class Config:
 
     def _update(self, values: Mapping[Directive[Any], Any]) -> None:
         self._values.update(values)
-        self.answers.clear()
+        self.answers = {}
 
     def _roll_back(self, before: Mapping[Directive[Any], Any], done: Iterable[Hook]) -> None:
         self._update(before)

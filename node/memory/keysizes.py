@@ -16,13 +16,13 @@ from collections.abc import Callable, Iterator
 
 from node.base.clock import Clock
 from node.base.timers import Timers
+from node.clients.long_replies import SLICE_S
 from node.clients.registry import POSTPONED, Clients
-from node.keyspace.database import Database, Value
+from node.compiled.key_sizes import Census
+from node.keyspace.database import Database
 from node.observe.info import Fields
 from node.session.session import Block, Session
-from node.values.kinds import type_name
 
-_SLICE_S = 0.001
 _PART_KEYS = 512
 _NAMES = {
     b"string": "strings_sizes",
@@ -113,7 +113,7 @@ class KeySizes:
 
     def _goes_on(self) -> bool:
         """Counts for a slice; False when all is counted."""
-        end_s = time.monotonic() + _SLICE_S
+        end_s = time.monotonic() + SLICE_S
         for _ in self._walk:
             if time.monotonic() > end_s:
                 return True
@@ -139,30 +139,15 @@ class KeySizes:
 
     def _count(self) -> Iterator[None]:
         """Stops after every few keys."""
-        seen = 0
         for database in self._databases:
             if not database.count:
                 continue
+            census = Census()
+            while census.step(database.slots, _PART_KEYS):
+                yield
             sizes = self._counted[database.index] = Counter()
-            for slot in range(len(database.slots)):
-                partition = database.slots[slot]
-                if not partition:
-                    continue
-                for part in list(partition.buckets()):
-                    sizes.update(map(_kind_and_bits, part.values()))
-                    seen += len(part)
-                    if seen >= _PART_KEYS:
-                        seen = 0
-                        yield
-
-
-def _kind_and_bits(value: Value) -> tuple[bytes, int]:
-    if type(value) is bytes:
-        return b"string", len(value).bit_length()
-    if isinstance(value, int):
-        return b"string", len(b"%d" % value).bit_length()
-    kind = type_name(value)
-    return kind, len(value).bit_length() if kind in _NAMES else 0
+            for kind, bits, keys in census.sizes():
+                sizes[kind, bits] += keys
 
 
 def _bound(bits: int) -> str:

@@ -7,24 +7,35 @@ Source: https://redis.io/commands/command/, https://redis.io/commands/command-do
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
 
 from node.registry.keyspec import KeyFlag, KeySpec
 from node.registry.registry import Command, Table, describe_begin, describe_find
 from node.registry.spec import flag_names
+from node.registry.syntax import Argument
+from node.registry.syntaxes import arguments_of
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple
 
-if TYPE_CHECKING:
-    from node.registry.syntax import Argument
+
+def info_pieces(commands: Collection[Command], encoder: Encoder) -> Iterator[bytes]:
+    """The reply of COMMAND, one command or subcommand at a time."""
+    yield b"*%d\r\n" % len(commands)
+    for command in commands:
+        yield from _info_pieces(command, encoder)
 
 
 def command_info(command: Command, encoder: Encoder) -> bytes:
     """The ten elements of COMMAND INFO."""
+    return b"".join(_info_pieces(command, encoder))
+
+
+def _info_pieces(command: Command, encoder: Encoder) -> Iterator[bytes]:
     first, last, step = command.legacy_range()
     spec = command.spec
-    return array(
+    yield b"".join(
         [
+            b"*10\r\n",
             bulk(command.title),
             integer(command.arity),
             encoder.set([simple(name) for name in flag_names(command.all_flags())]),
@@ -34,15 +45,12 @@ def command_info(command: Command, encoder: Encoder) -> bytes:
             encoder.set([simple(category.encode()) for category in spec.acl_categories()]),
             encoder.set([bulk(tip.encode()) for tip in spec.tips]),
             encoder.set([_key_spec(key, encoder) for key in spec.keys]),
-            _subcommands(command, encoder),
         ]
     )
-
-
-def _subcommands(command: Command, encoder: Encoder) -> bytes:
-    if not command.subcommands:
-        return encoder.set([])
-    return array([command_info(sub, encoder) for sub in command.subcommands.values()])
+    if command.subcommands:
+        yield from info_pieces(list(command.subcommands.values()), encoder)
+    else:
+        yield encoder.set([])
 
 
 def _key_spec(spec: KeySpec, encoder: Encoder) -> bytes:
@@ -69,10 +77,19 @@ def key_flags(flags: KeyFlag, encoder: Encoder) -> bytes:
     return encoder.set([simple(name) for name in flags.names()])
 
 
-def command_docs(command: Command, encoder: Encoder) -> bytes:
-    """The map of COMMAND DOCS."""
-    from node.registry.syntaxes import arguments_of  # a start needs none of it
+def docs_pieces(commands: Collection[Command], encoder: Encoder) -> Iterator[bytes]:
+    """The reply of COMMAND DOCS, one command or subcommand at a time."""
+    yield encoder.map_head(len(commands))
+    for command in commands:
+        fields = _docs_fields(command, encoder)
+        head = encoder.map_head(len(fields) + bool(command.subcommands))
+        yield b"".join([bulk(command.title), head, *chain.from_iterable(fields)])
+        if command.subcommands:
+            yield bulk(b"subcommands")
+            yield from docs_pieces(list(command.subcommands.values()), encoder)
 
+
+def _docs_fields(command: Command, encoder: Encoder) -> list[tuple[bytes, bytes]]:
     spec = command.spec
     texts = [
         ("summary", spec.summary),
@@ -92,9 +109,7 @@ def command_docs(command: Command, encoder: Encoder) -> bytes:
     arguments = arguments_of(command.title.decode())
     if arguments:
         fields.append((bulk(b"arguments"), _arguments(arguments, encoder)))
-    if command.subcommands:
-        fields.append((bulk(b"subcommands"), docs_by_name(command.subcommands.values(), encoder)))
-    return encoder.map(fields)
+    return fields
 
 
 def _arguments(arguments: Iterable[Argument], encoder: Encoder) -> bytes:
@@ -121,11 +136,6 @@ def _argument(argument: Argument, encoder: Encoder) -> bytes:
     if argument.parts:
         fields.append((bulk(b"arguments"), _arguments(argument.parts, encoder)))
     return encoder.map(fields)
-
-
-def docs_by_name(commands: Iterable[Command], encoder: Encoder) -> bytes:
-    """A map of names and their COMMAND DOCS."""
-    return encoder.map([(bulk(command.title), command_docs(command, encoder)) for command in commands])
 
 
 def in_category(table: Table, category: str) -> list[Command]:

@@ -561,6 +561,9 @@ class LinkTransport:
     def send(self, data: bytes) -> None:
         """Primaries expect no replies."""
 
+    def send_paced(self, chunks: list[bytes]) -> None:
+        """As above."""
+
     def send_with_next(self, data: bytes) -> None:
         """As above."""
 

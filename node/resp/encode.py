@@ -149,7 +149,10 @@ class Encoder:
 
     def map(self, pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
         """Pairs of encoded keys and values."""
-        return b"*%d\r\n" % (2 * len(pairs)) + b"".join([part for pair in pairs for part in pair])
+        return self.map_head(len(pairs)) + b"".join([part for pair in pairs for part in pair])
+
+    def map_head(self, pairs: int) -> bytes:
+        return b"*%d\r\n" % (2 * pairs)
 
     def set(self, items: Sequence[bytes]) -> bytes:
         return array(items)
@@ -170,7 +173,10 @@ class Encoder:
 
     def verbatim(self, text: bytes) -> bytes:
         """Plain text for people."""
-        return bulk(text)
+        return self.verbatim_head(len(text)) + text + b"\r\n"
+
+    def verbatim_head(self, size: int) -> bytes:
+        return b"$%d\r\n" % size
 
     def optional(self, value: bytes | None) -> bytes:
         """A bulk string, or null."""
@@ -186,8 +192,8 @@ class Encoder3(Encoder):
     true = b"#t\r\n"
     false = b"#f\r\n"
 
-    def map(self, pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
-        return b"%%%d\r\n" % len(pairs) + b"".join([part for pair in pairs for part in pair])
+    def map_head(self, pairs: int) -> bytes:
+        return b"%%%d\r\n" % pairs
 
     def set(self, items: Sequence[bytes]) -> bytes:
         return b"~%d\r\n" % len(items) + b"".join(items)
@@ -204,8 +210,8 @@ class Encoder3(Encoder):
     def double(self, value: float) -> bytes:
         return b"," + format_double(value) + b"\r\n"
 
-    def verbatim(self, text: bytes) -> bytes:
-        return b"=%d\r\ntxt:%b\r\n" % (len(text) + 4, text)
+    def verbatim_head(self, size: int) -> bytes:
+        return b"=%d\r\ntxt:" % (size + 4)
 
 
 RESP2 = Encoder()

@@ -91,6 +91,7 @@ class Connection:
         "_mask",
         "_on_sent",
         "_out",
+        "_paced",
         "_queued",
         "_read_bytes",
         "_socket",
@@ -122,6 +123,7 @@ class Connection:
         self._out: list[bytes] = []
         self._unsent: deque[bytes] = deque()  # what the socket has not taken, before all of _out
         self._unsent_bytes = 0
+        self._paced = False  # whether _unsent leaves one piece a turn
         self._on_sent: list[Callable[[], None]] = []
         self._writes: list[int] = []  # the places in _out of replies that wait for replicas
         self._held: deque[HeldReplies] = deque()  # output of earlier turns, before all of _out
@@ -374,6 +376,9 @@ class Connection:
                 self.check_output_limit()
                 return
             unsent.popleft()
+            if self._paced and unsent:
+                return
+        self._paced = False
         self.all_sent()
 
     def all_sent(self) -> None:
@@ -451,6 +456,16 @@ class Connection:
         if not self._queued:
             self._queued = True
             self._host.has_output(self)
+
+    def send_paced(self, chunks: list[bytes]) -> None:
+        if self.fd < 0 or self._out or self._held:  # earlier output has to leave first
+            self.send(b"".join(chunks))
+            return
+        self._paced = True
+        for chunk in chunks:
+            self._keep(chunk)
+        self._set_mask(self._mask | select.EPOLLOUT)
+        self.check_output_limit()
 
     def send_with_next(self, data: bytes) -> None:
         if self.fd < 0 or self._out or self._unsent or self._held or not isinstance(self.socket, socket):

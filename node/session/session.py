@@ -35,6 +35,9 @@ class Transport(Protocol):
     def send(self, data: bytes) -> None:
         """Queues bytes; they leave with the end of the turn."""
 
+    def send_paced(self, chunks: list[bytes]) -> None:
+        """Queues a long reply; each turn sends one chunk of it, so other clients are served in between."""
+
     def send_with_next(self, data: bytes) -> None:
         """Sends at once what need not arrive before what is sent next, or for 0.2 s. It does arrive when this
         process dies: the kernel has it.
@@ -81,6 +84,9 @@ class Gone:
     """The transport of a session whose connection has ended: what is done to it has no effect."""
 
     def send(self, data: bytes) -> None:
+        pass
+
+    def send_paced(self, chunks: list[bytes]) -> None:
         pass
 
     def send_with_next(self, data: bytes) -> None:

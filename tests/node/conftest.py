@@ -31,6 +31,9 @@ class FakeTransport:
     def push(self, data: bytes) -> None:
         self.sent += data
 
+    def send_paced(self, chunks: list[bytes]) -> None:
+        self.send(b"".join(chunks))
+
     def send_with_next(self, data: bytes) -> None:
         self.send(data)
 

@@ -13,7 +13,7 @@ from node.session.session import Block
 @pytest.fixture
 def sizes(client, monkeypatch: pytest.MonkeyPatch):
     """What is told, counted at once however slow the machine is."""
-    monkeypatch.setattr(keysizes, "_SLICE_S", 3600.0)
+    monkeypatch.setattr(keysizes, "SLICE_S", 3600.0)
 
     def ask(asking=client) -> dict[str, str]:
         lines = asking.call("INFO", "keysizes").decode().split("\r\n")
@@ -26,7 +26,7 @@ def sizes(client, monkeypatch: pytest.MonkeyPatch):
 @pytest.fixture
 def slowly(monkeypatch: pytest.MonkeyPatch) -> None:
     """A slice ends after a few keys."""
-    monkeypatch.setattr(keysizes, "_SLICE_S", -1.0)
+    monkeypatch.setattr(keysizes, "SLICE_S", -1.0)
     monkeypatch.setattr(keysizes, "_PART_KEYS", 3)
 
 
