@@ -1,7 +1,7 @@
-"""The `ctl` program: a tree of verbs, each in a module of its own that is imported when it is called.
+"""The `ctl` program: a tree of verbs. Each verb has its own module, which is imported on first use.
 
-So `ctl --help` and shell completion read small tables and no more: neither trio nor rich nor a verb is loaded
-until its options are asked for.
+`ctl --help` and shell completion therefore read only small tables. trio, rich and the verb are not loaded
+until the verb's options are needed.
 """
 
 from __future__ import annotations
@@ -81,11 +81,11 @@ DRILL_VERBS = {
 }
 NODE_VERBS = {"start": "Run one node in the foreground."}
 OTHER_NAMES = {
-    # of redis-cli --cluster
+    # names in redis-cli --cluster
     "del-node": "remove-node",
     "info": "status",
     "set-timeout": "set-config",
-    # of commands, and what one would guess
+    # names of Redis commands, and likely guesses
     "clone": "adopt-copy",
     "config": "set-config",
     "delete": "destroy",
@@ -131,11 +131,11 @@ _NUMBERS = {
     "float": "a number",
     "float range": "a number",
 }
-"""Types of options, as click calls them."""
+"""Wording for numeric option types, keyed by click's type name."""
 
 
 class MistypedError(click.UsageError):
-    """A command that is none; `meant` are whole commands that may have been meant."""
+    """An unknown command; `meant` lists full commands to suggest instead."""
 
     def __init__(self, name: str, ctx: click.Context, meant: Sequence[str]) -> None:
         super().__init__(f"No such command {name!r}.", ctx)
@@ -143,7 +143,7 @@ class MistypedError(click.UsageError):
 
 
 def _meant(name: str, verbs: Mapping[str, Iterable[str]]) -> list[str]:
-    """Of `verbs`, by the group's path, those that are called so elsewhere, or nearly so."""
+    """Commands to suggest for `name`, by alias or similar spelling. `verbs` is keyed by group path."""
     known = OTHER_NAMES.get(name, name)
     found = [f"{path} {verb}" for path, some in verbs.items() for verb in some if verb == known]
     if found:
@@ -154,8 +154,8 @@ def _meant(name: str, verbs: Mapping[str, Iterable[str]]) -> list[str]:
 
 
 def _worded(error: click.UsageError) -> str:
-    """click's words, but for numbers: `--nodes needs a whole number from 1 to 1000`. What a mistyped option
-    may mean is left to the hint.
+    """click's message, reworded for numbers: `--nodes needs a whole number from 1 to 1000`. Suggestions for
+    a mistyped option are left to the hint.
     """
     if isinstance(error, click.NoSuchOption):
         return f"No such option {error.option_name!r}"
@@ -177,7 +177,7 @@ def _worded(error: click.UsageError) -> str:
 
 
 def _meant_options(error: click.NoSuchOption) -> list[str]:
-    """Of those that the command has: what others call so, else what is spelled nearly so."""
+    """Options to suggest: our name for another tool's option, or else similar spellings."""
     known = [name for each in error.ctx.command.params for name in each.opts] if error.ctx else []
     ours = OTHER_OPTIONS.get(error.option_name, "")
     if ours.partition(" ")[0] in known:
@@ -186,7 +186,7 @@ def _meant_options(error: click.NoSuchOption) -> list[str]:
 
 
 def _tell(error: click.UsageError, *, as_json: bool) -> None:
-    """One line and a hint, or one document."""
+    """Prints the error as one line and a hint, or as one JSON document."""
     path = error.ctx.command_path if error.ctx is not None else "ctl"
     text, hint = _worded(error).rstrip("."), f"`{path} --help` lists what it takes."
     if isinstance(error, MistypedError) and error.meant:
@@ -204,7 +204,7 @@ def _tell(error: click.UsageError, *, as_json: bool) -> None:
 
 
 class LazyGroup(click.Group):
-    """A group whose commands are `command` in `<prefix><verb>`; its help needs the table alone."""
+    """A group that loads each verb as `command` from module `<prefix><verb>`. Help needs only the table."""
 
     def __init__(self, name: str, help: str, prefix: str, verbs: Mapping[str, str]) -> None:
         super().__init__(name, help=help, epilog=EXIT_STATUSES, no_args_is_help=True)
@@ -230,7 +230,7 @@ class LazyGroup(click.Group):
         return super().resolve_command(ctx, args)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        """From the table: click would load every verb for its help."""
+        """Completes from the table, because click would import every verb to get its help text."""
         if incomplete.startswith("-"):
             return click.Command.shell_complete(self, ctx, incomplete)
         return [
@@ -245,8 +245,8 @@ class LazyGroup(click.Group):
 
 
 class Program(click.Group):
-    """Ctrl-C before a verb has begun, while its modules load, has the status of any other; what click finds
-    wrong with the arguments is told as every other error.
+    """The root group. Ctrl-C while a verb's modules load exits with the usual Ctrl-C status, and click's
+    usage errors are reported like all other errors.
     """
 
     def main(self, args: Sequence[str] | None = None, *others: Any, **more: Any) -> NoReturn:
@@ -313,7 +313,7 @@ cli.add_command(LazyGroup("node", "A single node.", "ctl.commands.node_", NODE_V
 @click.pass_context
 def version_command(ctx: click.Context, as_json: bool) -> None:
     """Print the version."""
-    from importlib.metadata import version  # takes longer to load than help does
+    from importlib.metadata import version  # importing it takes longer than all of --help
 
     number, python = version("shoal"), platform.python_version()
     if as_json:

@@ -1,7 +1,7 @@
-"""What a verb can say when it fails, and the exit status that goes with it.
+"""The errors that verbs raise, and their exit statuses.
 
-Every failure that a user can meet is a CtlError: one line, a hint what to do, and a status. Anything else is
-a mistake of ctl itself.
+Every failure that a user can run into is a CtlError: one line, a hint on what to do, and a status. Any other
+exception is a bug in ctl.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class UsageError(CtlError):
 
 
 class UnreachableError(CtlError):
-    """No node answered, or not the one that was needed."""
+    """No node answered, or a required node did not."""
 
     def __init__(self, text: str, hint: str = "") -> None:
         super().__init__(text, hint, status=EXIT_UNREACHABLE)
@@ -54,11 +54,11 @@ class StoppedByUserError(CtlError):
 
 
 class PausedError(CtlError):
-    """As planned, the operator has something to do before it goes on."""
+    """A planned pause: the operator has to do something before the change continues."""
 
     def __init__(self, text: str, hint: str) -> None:
         super().__init__(text, hint, status=EXIT_OK)
 
 
 class RevertedError(CtlError):
-    """A step failed and has undone what it had done: nothing of it is left to resume."""
+    """A step failed and undid its own work, so there is nothing of it to resume."""

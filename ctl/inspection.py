@@ -1,10 +1,10 @@
-"""What a closer look at a cluster finds, beside its snapshot: configuration, functions, users, keys by slot.
+"""Facts about a cluster beyond its snapshot: configuration, functions, users, keys by slot.
 
-A snapshot costs three commands a node and is what most verbs need. `check`, `fix` and `explain` ask more, and
-not every server can answer: a fact that a node does not tell is None (it has no such command, or the user may
-not call it), never an empty one, so that two nodes are compared only where both have spoken.
+A snapshot costs three commands per node and is enough for most verbs. `check`, `fix` and `explain` ask for
+more, and not every server can answer: it may lack the command, or the user may not call it. Such a fact is
+None, never empty, so that two nodes are compared only if both reported it.
 
-Pure data, made by `ctl.execute.inspection`. Passwords never get here: users are held as digests of their
+Pure data, built by `ctl.execute.inspection`. It holds no passwords: users are stored as digests of their
 rules. Sources: the pages of CONFIG GET, FUNCTION LIST, ACL LIST, CLUSTER LINKS, CLUSTER COUNTKEYSINSLOT and
 CLUSTER GETSLOTMIGRATIONS.
 """
@@ -30,7 +30,7 @@ _USUAL = ("sanitize-payload", "alldbs")
 
 @dataclass(frozen=True, slots=True)
 class SlotMigration:
-    """One line of CLUSTER GETSLOTMIGRATIONS. `slots` is in the node's words, `0-5 7`."""
+    """One line of CLUSTER GETSLOTMIGRATIONS. `slots` is as the node prints it: `0-5 7`."""
 
     name: str
     operation: str
@@ -48,7 +48,7 @@ class SlotMigration:
 
 @dataclass(frozen=True, slots=True)
 class BusLink:
-    """One line of CLUSTER LINKS: a connection of the bus, seen from the node that was asked."""
+    """One line of CLUSTER LINKS: a cluster bus connection, as seen by the queried node."""
 
     node_id: str
     outgoing: bool
@@ -58,10 +58,10 @@ class BusLink:
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What one node tells beyond its view; None for what it cannot tell.
+    """What one node reports beyond its view; a field is None if the node cannot report it.
 
-    `functions` and `users` are digests by name, `slot_keys` the number of keys by slot, of all databases,
-    where there are any: its own slots' and others'. `now_ms` is the node's clock.
+    `functions` and `users` are digests by name. `slot_keys` counts the keys of all databases in each
+    non-empty slot, whether or not the node owns the slot. `now_ms` is the node's clock.
     """
 
     config: Mapping[str, str] | None = None
@@ -76,7 +76,7 @@ class NodeFacts:
         return (self.slot_keys or {}).get(slot, 0)
 
     def number(self, directive: str) -> int | None:
-        """A whole number of the configuration; None where it is not told."""
+        """The integer value of a directive; None if the node does not report one."""
         text = (self.config or {}).get(directive, "")
         return int(text) if text.lstrip("-").isdecimal() else None
 
@@ -86,7 +86,7 @@ NO_FACTS = NodeFacts()
 
 @dataclass(frozen=True)
 class Inspection:
-    """A snapshot with facts by node id. Without facts it is as good as its snapshot."""
+    """A snapshot plus facts by node id. Without facts it is equivalent to the snapshot."""
 
     snapshot: ClusterSnapshot
     facts: Mapping[str, NodeFacts] = field(default_factory=dict)
@@ -97,7 +97,7 @@ class Inspection:
 
     @cached_property
     def owners(self) -> dict[int, tuple[Member, ...]]:
-        """Slots by the members that claim them, best known lines; more than one is a dispute."""
+        """The members that claim each slot, by their best known lines. More than one is a conflict."""
         owners: dict[int, tuple[Member, ...]] = {}
         claimed = SlotSet()
         for member in self.snapshot.primaries:
@@ -119,19 +119,19 @@ class Inspection:
         return contested
 
     def owner(self, slot: int) -> Member | None:
-        """The member whose claim counts: of several, the one with the largest configuration epoch."""
+        """The slot's owner. If several members claim it, the highest config epoch wins."""
         claims = self.owners.get(slot, ())
         if len(claims) == 1:  # for nearly every slot of nearly every cluster
             return claims[0]
         return max(claims, key=lambda member: member.line.config_epoch, default=None)
 
     def zone_of(self, member: Member) -> str:
-        """Its availability zone; empty where it tells none (Valkey 8.1 and Shoal have such a directive)."""
+        """The member's availability zone; empty if it reports none. Valkey 8.1 and Shoal can set one."""
         configured = (self.facts_of(member).config or {}).get("availability-zone", "")
         return configured or (member.view.info.get("availability_zone", "") if member.view else "")
 
     def holders(self, slot: int) -> dict[Member, int]:
-        """Answering primaries that hold keys of `slot`, with their number; most first."""
+        """Reachable primaries that hold keys of `slot`, with their key counts, highest first."""
         counted = {
             member: count
             for member in self.snapshot.primaries
@@ -141,7 +141,7 @@ class Inspection:
 
     @cached_property
     def voters(self) -> tuple[Member, ...]:
-        """Primaries with slots: those whose votes count."""
+        """Primaries with slots; only their votes count."""
         return tuple(member for member in self.snapshot.primaries if member.line.slots)
 
 
@@ -165,7 +165,7 @@ def parse_functions(reply: Value) -> dict[str, str] | None:
 
 
 def parse_library_codes(reply: Value) -> dict[str, str]:
-    """The same with the code itself, as FUNCTION LOAD takes it."""
+    """Like `parse_functions`, but with the source code, ready for FUNCTION LOAD."""
     libraries = map(parse_map, reply) if isinstance(reply, list) else ()
     return {text_of(each.get("library_name")): text_of(each.get("library_code")) for each in libraries}
 
@@ -183,10 +183,10 @@ def parse_users(reply: Value) -> dict[str, str] | None:
 
 
 def user_digest(rules: str) -> str:
-    """The same for rules that mean the same.
+    """A digest that is equal for equivalent rules.
 
-    The order of rules that stand for themselves (passwords, flags, patterns) says nothing; that of commands
-    and of selectors does and is kept. Servers differ in whether they tell of what is so for all users.
+    Passwords, flags and patterns are sorted, since their order does not matter. Commands and selectors keep
+    their order. Rules that apply to all users are dropped, since only some servers list them.
     """
     plain, _, selectors = rules.partition("(")
     words = [word for word in plain.split() if word not in _USUAL]
@@ -231,14 +231,14 @@ def parse_links(reply: Value) -> tuple[BusLink, ...] | None:
 
 
 def parse_time_ms(reply: Value) -> int | None:
-    """Of TIME's seconds and microseconds."""
+    """Converts the reply of TIME (seconds and microseconds) to milliseconds."""
     if not isinstance(reply, list) or len(reply) != 2:
         return None
     return int(text_of(reply[0])) * 1000 + int(text_of(reply[1])) // 1000
 
 
 def most_common(values: Mapping[str, str | None]) -> str | None:
-    """The value that most have; of equals, the one that comes first."""
+    """The most common value; the first one wins a tie."""
     return Counter(values.values()).most_common(1)[0][0]
 
 

@@ -1,11 +1,11 @@
-"""A frozen picture of a primary, its replicas, and the sentinels that watch them.
+"""A snapshot of a primary, its replicas, and the sentinels that watch them.
 
-The servers are held as a cluster of one shard: the primary that sentinels name owns all slots, ids are
-addresses, and what a sentinel flags as down is flagged as failed. So all that is written for a
-`ClusterSnapshot` (findings on replication, the doctor, drills, tables) reads these servers too.
+The servers are modelled as a cluster of one shard: the primary named by the sentinels owns all slots, ids are
+addresses, and a server that a sentinel flags as down is flagged as failed. All code written for a
+`ClusterSnapshot` (findings on replication, the doctor, drills, tables) therefore works for these servers too.
 
-Pure data: made by `ctl.execute.sentinel.gather` from replies. Source of the fields: SENTINEL MASTER, REPLICAS
-and SENTINELS, and the page of INFO.
+Pure data, built by `ctl.execute.sentinel.gather` from replies. Source of the fields: SENTINEL MASTER,
+REPLICAS and SENTINELS, and the page of INFO.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from gossip.slots import SlotSet
 
 Fields = Mapping[str, str]
 SENTINEL = "sentinel"
-"""The flag of a sentinel among the members of a `WatchedSnapshot`."""
+"""The flag that marks a member of a `WatchedSnapshot` as a sentinel."""
 
 
 def address_of(fields: Fields) -> Address:
-    """Where an instance is, in a sentinel's words."""
+    """An instance's address, as a sentinel reports it."""
     return Address(fields["ip"], int(fields["port"]))
 
 
@@ -34,8 +34,8 @@ def flags_of(fields: Fields) -> frozenset[str]:
 
 @dataclass(frozen=True, slots=True)
 class SentinelView:
-    """What one sentinel says of the primary. `primary` is empty when it does not watch one of this name;
-    `quorum_problem` is CKQUORUM's, empty for none.
+    """What one sentinel reports about the primary. `primary` is empty if it watches no primary of this name.
+    `quorum_problem` is the error from CKQUORUM, or empty.
     """
 
     address: Address
@@ -65,7 +65,7 @@ class SentinelView:
 
 @dataclass(frozen=True)
 class SentinelSnapshot:
-    """`name` is the primary's for sentinels. `silent` has the sentinels that did not answer, with reasons."""
+    """`name` is the sentinels' name for the primary; `silent` maps unreachable sentinels to the reason."""
 
     name: str
     sentinels: tuple[SentinelView, ...]
@@ -74,7 +74,7 @@ class SentinelSnapshot:
 
     @cached_property
     def primary(self) -> Member:
-        """The one that clients are sent to."""
+        """The server that sentinels send clients to."""
         return next(member for member in self.servers.members if member.line.slots)
 
     @property
@@ -83,24 +83,24 @@ class SentinelSnapshot:
 
     @property
     def quorum(self) -> int:
-        """What most sentinels are told; they may differ."""
+        """The most common quorum setting; sentinels may differ."""
         told = Counter(int(view.primary["quorum"]) for view in self.sentinels if view.primary)
         return told.most_common(1)[0][0]
 
     @property
     def down_after_ms(self) -> int:
-        """The longest, so that after it every sentinel has noticed."""
+        """The longest setting, so every sentinel has noticed a failure after this time."""
         return max(int(view.primary["down-after-milliseconds"]) for view in self.sentinels if view.primary)
 
     @property
     def sentinel_count(self) -> int:
-        """With those that are only known by others."""
+        """Includes sentinels that did not answer and are known only from their peers."""
         return len(self.sentinels) + len(self.silent)
 
     @property
     def can_agree(self) -> bool:
-        """Whether enough sentinels answer to replace the primary. Who has just gone is missed here at once,
-        and by the others later.
+        """Whether enough sentinels answer to replace the primary. A sentinel that just went down counts as
+        missing here at once, although its peers notice only later.
         """
         answering = len(self.sentinels)
         if answering <= self.sentinel_count // 2 or answering < self.quorum:
@@ -110,9 +110,9 @@ class SentinelSnapshot:
 
 @dataclass(frozen=True)
 class WatchedSnapshot(ClusterSnapshot):
-    """Servers and sentinels as members of one snapshot, for what is done to all of them.
+    """Servers and sentinels as members of one snapshot, for changes that apply to all of them.
 
-    A server's id is its address, so it may once have been another's. A sentinel keeps its own for life.
+    A server's id is its address, so another server may have had it before. A sentinel's id never changes.
     """
 
     watched: SentinelSnapshot = field(kw_only=True)
@@ -145,21 +145,21 @@ class WatchedSnapshot(ClusterSnapshot):
 
 
 def primary_address(views: Iterable[SentinelView]) -> Address:
-    """In the newest configuration that a sentinel has. At least one has to watch the primary."""
+    """The primary's address in the newest configuration. At least one sentinel must watch the primary."""
     newest = max((view for view in views if view.primary), key=lambda view: view.config_epoch)
     return address_of(newest.primary)
 
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """Servers that sentinels hold for down: some of them, or enough of them."""
+    """Servers that some sentinels consider down, and servers that enough sentinels do."""
 
     by_some: frozenset[Address] = field(default=frozenset())
     by_enough: frozenset[Address] = field(default=frozenset())
 
     @classmethod
     def of(cls, views: Iterable[SentinelView]) -> Suspicion:
-        """No quorum is formed about a replica: one that every sentinel misses is as good as failed."""
+        """Replicas get no quorum, so a replica counts as failed if every sentinel sees it as down."""
         views = [view for view in views if view.primary]
         down = Counter(
             address_of(each) for view in views for each in view.instances() if "s_down" in flags_of(each)
@@ -175,7 +175,7 @@ def servers_of(
     primary: Address,
     suspicion: Suspicion,
 ) -> ClusterSnapshot:
-    """`infos` has INFO of the servers that answered. Each of them "sees" all, as sentinels do."""
+    """`infos` has the INFO of each server that answered. Every view lists all servers, as sentinels do."""
     lines = {at: _line(at, infos.get(at), primary, suspicion) for at in (*infos, *unreachable)}
     views = tuple(
         NodeView(
@@ -194,7 +194,7 @@ def _own(line: NodeLine) -> NodeLine:
 
 
 def _line(at: Address, info: Fields | None, primary: Address, suspicion: Suspicion) -> NodeLine:
-    """An answering server's word on its role counts; of another one, the sentinels'."""
+    """Takes the role from the server's own INFO, or from the sentinels if the server did not answer."""
     is_primary = at == primary if info is None else info.get("role") == "master"
     follows = primary
     if info is not None and info.get("master_host"):

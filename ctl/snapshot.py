@@ -1,11 +1,11 @@
-"""A frozen picture of a cluster: what each node that answered says of itself and of the others.
+"""A snapshot of a cluster: what each reachable node reports about itself and the others.
 
-Every node has a view of its own, and views differ while news spreads or when something is wrong. So a
-snapshot keeps them all (`views`), and derives from them one list of `members`: a node's word about itself
-counts first; for a node that did not answer, the newest word that others have (largest configuration epoch).
-What disagrees with that list is a matter for `ctl.plan.check`.
+Every node has its own view, and views differ while gossip spreads or when something is wrong. A snapshot
+therefore keeps all `views` and derives one list of `members` from them. A node's report about itself takes
+precedence. For a node that did not answer, the newest report from the others is used (highest config epoch).
+`ctl.plan.check` deals with views that disagree with that list.
 
-Pure data: made by `ctl.execute.gather` from replies, read by plans and renderers.
+Pure data: built by `ctl.execute.gather` from replies, read by plans and renderers.
 Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 """
 
@@ -27,7 +27,7 @@ class Address(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """Of `host:port`, `[v6]:port` or Redis's bare `v6:port`. Raises ValueError."""
+        """Parses `host:port`, `[v6]:port` or Redis's bare `v6:port`. Raises ValueError."""
         host, colon, port = text.rpartition(":")
         if not colon or not host or not port.isdecimal() or not 0 < int(port) < 65536:
             raise ValueError(f"{text!r} is not an address like 127.0.0.1:7000")
@@ -37,7 +37,7 @@ class Address(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
     def is_called(self, text: str) -> bool:
-        """Whether `text` is this address, or its port alone; this machine is also localhost."""
+        """Whether `text` is this address or just its port. `localhost` matches a loopback address."""
         name, _, port = text.rpartition(":")
         here = self.host == "::1" or self.host.startswith("127.")
         return text in (str(self), str(self.port)) or (
@@ -47,7 +47,7 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class NodeLine:
-    """One line of CLUSTER NODES: a node as the node that was asked sees it."""
+    """One line of CLUSTER NODES: a node as seen by the queried node."""
 
     node_id: str
     address: Address | None
@@ -82,7 +82,7 @@ class NodeLine:
 
 @dataclass(frozen=True, slots=True)
 class LastBackup:
-    """`at_s` is when the last good one was taken, in Unix seconds. At `max_age_s` it is too old; 0: never."""
+    """The last good backup: taken at `at_s` (Unix seconds), too old after `max_age_s` (0: never)."""
 
     at_s: int
     age_s: float
@@ -95,7 +95,7 @@ class LastBackup:
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
-    """One node's answers. `address` is the one that reached it, `lines` its CLUSTER NODES."""
+    """One node's replies. `address` is where ctl reached it; `lines` is its CLUSTER NODES."""
 
     address: Address
     lines: tuple[NodeLine, ...]
@@ -116,19 +116,19 @@ class NodeView:
 
     @property
     def copy_of(self) -> str:
-        """Where the living node is whose copy this is; empty for a node that is none."""
+        """The address of the live node that this node is a copy of; empty if it is not a copy."""
         return self.info.get("cluster_copy_of", "")
 
     @property
     def refused_copies(self) -> tuple[tuple[str, Address], ...]:
-        """Copies of members that it has refused of late: the member's id, and where the copy is."""
+        """Copies of members that this node recently refused, as (member's id, copy's address)."""
         told = [value for name, value in self.info.items() if name.startswith("cluster_refused_copy")]
         facts = [dict(pair.partition("=")[::2] for pair in value.split(",")) for value in told]
         return tuple((each["id"], Address(each["ip"], int(each["port"]))) for each in facts)
 
     @property
     def last_backup(self) -> LastBackup | None:
-        """What a schedule has told it, by its own clock."""
+        """The last backup that a schedule reported to this node. The age is by the node's clock."""
         at_s, now_us = self.info.get("last_backup_time", ""), self.info.get("server_time_usec", "")
         if not (at_s.isdecimal() and now_us.isdecimal()):
             return None
@@ -181,13 +181,13 @@ class Member:
 
     @property
     def hostnames(self) -> tuple[str, ...]:
-        """The host name that it announces, alone and with its port; none without one."""
+        """The announced host name, without and with the port; empty if it announces none."""
         name = self.line.hostname
         return (name, f"{name}:{self.address.port}") if name and self.address else ()
 
     @property
     def addresses(self) -> frozenset[Address]:
-        """By which others know it, and under which it answered."""
+        """The member's addresses: the one other nodes know, and the one it answered on."""
         return frozenset(filter(None, (self.address, self.view.address if self.view else None)))
 
     @property
@@ -209,7 +209,7 @@ class Member:
 
     @property
     def link_state(self) -> str:
-        """`up`, `syncing` or `down` for a replica's link to its primary; empty where unknown or a primary."""
+        """A replica's link to its primary: `up`, `syncing` or `down`. Empty for a primary, or if unknown."""
         if self.view is None or self.is_primary:
             return ""
         if self.view.info.get("master_link_status") == "up":
@@ -218,7 +218,7 @@ class Member:
 
     @property
     def replication_offset(self) -> int | None:
-        """How far it is in the replication stream, in bytes."""
+        """The member's offset in the replication stream, in bytes."""
         if self.view is None:
             return None
         name = "master_repl_offset" if self.is_primary else "slave_repl_offset"
@@ -235,7 +235,7 @@ class ClusterSnapshot:
 
     @cached_property
     def members(self) -> tuple[Member, ...]:
-        """Every node that a view knows, primaries by their first slot, each followed by its replicas."""
+        """Every node in any view: primaries ordered by first slot, each followed by its replicas."""
         own = {view.myself.node_id: view for view in self.views}
         lines: dict[str, list[tuple[NodeView, NodeLine]]] = {}
         for view in self.views:
@@ -267,23 +267,23 @@ class ClusterSnapshot:
 
     @cached_property
     def failed(self) -> tuple[Member, ...]:
-        """Those that some node flags as failed: what they were is no longer their role."""
+        """Members that some node flags as failed. Their recorded role no longer applies."""
         return tuple(member for member in self.members if member.failed_by)
 
     @cached_property
     def last_backup(self) -> LastBackup | None:
-        """The latest that a node knows of: one that was down may have missed some."""
+        """The latest backup known to any node; a node that was down may have missed some."""
         told = [last for view in self.views if (last := view.last_backup)]
         return min(told, key=lambda last: last.age_s, default=None)
 
     @property
     def program(self) -> str:
-        """What the verbs for it begin with, for hints."""
+        """The command prefix to use in hints."""
         return "ctl cluster"
 
     @property
     def identities(self) -> frozenset[str]:
-        """Ids that nobody else's members have."""
+        """Ids that identify this deployment: no member of another one has them."""
         return frozenset(self._by_id)
 
     @cached_property
@@ -297,7 +297,7 @@ class ClusterSnapshot:
         return tuple(member for member in self.replicas if member.line.primary_id == node_id)
 
     def find(self, text: str) -> list[Member]:
-        """Members that `text` may mean: an address, a port, a host name, a node id or its beginning."""
+        """Members that match `text`: an address, a port, a host name, a node id or an id prefix."""
         exact = [m for m in self.members if text in (str(m.address), m.node_id, *m.hostnames)]
         if exact:
             return exact
@@ -310,7 +310,7 @@ class ClusterSnapshot:
 
     @cached_property
     def covered(self) -> SlotSet:
-        """Slots that have an owner, by the members' best known lines, answering or not."""
+        """Slots that have an owner, reachable or not, according to the members' best known lines."""
         covered = SlotSet()
         for member in self.primaries:
             covered |= member.line.slots
@@ -333,7 +333,7 @@ def parse_info(text: str) -> dict[str, str]:
 
 
 def keys_by_database(info: Mapping[str, str]) -> dict[int, int]:
-    """Of databases that have keys, from the keyspace lines of INFO (`db0:keys=3,expires=0,…`)."""
+    """Key counts of non-empty databases, from the keyspace lines of INFO (`db0:keys=3,expires=0,…`)."""
     return {
         int(name[2:]): int(value.partition("keys=")[2].partition(",")[0])
         for name, value in info.items()
@@ -342,7 +342,7 @@ def keys_by_database(info: Mapping[str, str]) -> dict[int, int]:
 
 
 def server_name(info: Mapping[str, str]) -> str:
-    """Name and version of a server by its INFO, as `redis 7.0.15`."""
+    """A server's name and version from its INFO, such as `redis 7.0.15`."""
     name = info.get("server_name", "redis")
     return f"{name} {info.get(f'{name}_version') or info.get('redis_version', '')}".strip()
 
@@ -357,7 +357,7 @@ def _parse_line(line: str) -> NodeLine:
     slots, migrating, importing = _parse_slots(fields[8:])
     flag_set = frozenset(flags.split(","))
     if "slave" in flag_set:
-        # Valkey's replicas and ours remember what their primary has open; it is the primary's to close.
+        # Valkey and Shoal replicas mirror their primary's open slots, but only the primary can close them.
         migrating, importing = {}, {}
     return NodeLine(
         node_id=node_id,
@@ -377,7 +377,7 @@ def _parse_line(line: str) -> NodeLine:
 
 
 def _parse_slots(words: Iterable[str]) -> tuple[SlotSet, dict[int, str], dict[int, str]]:
-    """`0-5460 5462 [77->-id] [78-<-id]` as owned, migrating to, importing from."""
+    """Parses `0-5460 5462 [77->-id] [78-<-id]` into owned, migrating and importing slots."""
     ranges: list[tuple[int, int]] = []
     migrating: dict[int, str] = {}
     importing: dict[int, str] = {}

@@ -1,8 +1,8 @@
-"""Text that others wrote (keys, names, replies, lines of logs), made fit for a terminal and for a shell.
+"""Makes untrusted text (keys, names, replies, log lines) safe for a terminal and for a shell.
 
-A terminal obeys control characters, and shows what stands behind a right-to-left override in another order
-than it has. So they are shown as escapes, wherever ctl prints: `ctl.render.console` and `ctl.cli` let nothing
-out that has not been through here, and JSON writes them as its own escapes.
+A terminal interprets control characters, and reorders text after a right-to-left override. ctl therefore
+always prints such characters as escapes: `ctl.render.console` and `ctl.cli` pass all output through this
+module, and JSON output uses JSON's own escapes.
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ import shlex
 from collections.abc import Iterable
 
 _OBEYED = re.compile(
-    "[\x00-\x08\x0b-\x1f\x7f-\x9f"  # C0 but for tab and line feed, DEL, C1
-    "\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb"  # order, invisible, line ends
-    "\ud800-\udfff\U000e0000-\U000e007f]"  # half characters, tags
+    "[\x00-\x08\x0b-\x1f\x7f-\x9f"  # C0 except tab and line feed, DEL, C1
+    "\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb"  # bidi, invisible, line ends
+    "\ud800-\udfff\U000e0000-\U000e007f]"  # surrogates, tags
 )
 
 _OF_MANY = {"has": "have", "is": "are", "was": "were", "does": "do"}
 
 
 def shown(text: str) -> str:
-    """`\\x1b` and the like in place of what a terminal would obey; tabs and line feeds stay."""
+    """Escapes characters that a terminal would interpret (`\\x1b`), except tabs and line feeds."""
     return _OBEYED.sub(_escape, text)
 
 
 def one_line(text: str) -> str:
-    """The same, and no line feed or tab either."""
+    """Like `shown`, but also escapes line feeds and tabs."""
     return shown(text.replace("\n", "\\n").replace("\t", "\\t"))
 
 
@@ -60,22 +60,22 @@ def span(seconds: float) -> str:
 
 
 def name_of(key: bytes) -> str:
-    """A key or another name in one line; bytes that are no UTF-8 as escapes."""
+    """A key or other name on one line, with invalid UTF-8 bytes escaped."""
     return one_line(key.decode(errors="backslashreplace"))
 
 
 def quoted(word: str) -> str:
-    """A word for a shell, in a command that is offered for copying."""
+    """Shell-quotes an argument of a command that is printed for the user to copy."""
     if one_line(word) == word:
         return shlex.quote(word)
     escaped = word.replace("\\", "\\\\").replace("'", "\\'")
-    # In a shell \x9b is a byte, and no character.
+    # In a shell, \x9b means a byte, not a character.
     escaped = re.sub("[\x80-\x9f]", lambda found: f"\\u{ord(found[0]):04x}", escaped)
     return f"$'{one_line(escaped)}'"
 
 
 def json_text(document: object, *, indent: int | None = None) -> str:
-    """JSON that is safe to look at, and means the same."""
+    """JSON with terminal control characters escaped; it decodes to the same value."""
     written = json.dumps(document, indent=indent, ensure_ascii=False)
     return _OBEYED.sub(lambda found: json.dumps(found[0])[1:-1], written)
 

@@ -1,3 +1,3 @@
-"""The commands that are installed. Shoal itself is in three packages: `node`, `gossip` and `ctl`."""
+"""The installed commands. Shoal itself is in three packages: `node`, `gossip` and `ctl`."""
 
 OF_SHOAL = True

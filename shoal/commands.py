@@ -1,8 +1,8 @@
 """The commands `shoal`, `ctl`, `shoal-node` and `shoal-sentinel`.
 
-Other projects have packages named `node`, `gossip` or `ctl` too. Installed into the same environment, the
-later one replaces files of the earlier one, and running such a mixture ends in a puzzling error or in
-somebody else's program. So each of our packages carries a mark, and a command looks for it before it goes on.
+Other projects have packages named `node`, `gossip` or `ctl` too. In a shared environment the later install
+overwrites files of the earlier one, and the mixture fails with a puzzling error or runs the wrong program.
+Each of our packages therefore carries a marker, which every command checks first.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ INTERRUPTED = 130
 
 
 def shoal() -> None:
-    """The control plane under the project's own name, which nobody else's command has."""
+    """The control plane under the project's own name, which clashes with no other command."""
     _control("shoal")
 
 
 def ctl() -> None:
-    """The same by its short name."""
+    """The control plane under its short name."""
     _control("ctl")
 
 
@@ -53,7 +53,7 @@ def node() -> None:
 
 
 def sentinel() -> None:
-    """`shoal-sentinel`: `shoal-node` with --sentinel, as redis-sentinel is redis-server with it."""
+    """`shoal-sentinel`: `shoal-node --sentinel`, just as redis-sentinel is `redis-server --sentinel`."""
     _stop_at_foreign_packages()
     from node.__main__ import main
 
@@ -71,7 +71,7 @@ def _stop_at_foreign_packages() -> None:
 
 
 def _place(package: ModuleType) -> str:
-    """The file, or the folder where a package has no `__init__.py`."""
+    """The package's file, or its folder if it has no `__init__.py`."""
     return package.__file__ or next(iter(package.__path__))
 
 

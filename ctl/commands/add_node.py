@@ -77,7 +77,7 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
 def _primary_for(
     snapshot: ClusterSnapshot, at: Address, view: NodeView | None, *, replica: bool, replica_of: str | None
 ) -> Member | None:
-    """Whose replica it is to be; None for a primary. Raises PlanError."""
+    """The primary that the new node will replicate; None if it joins as a primary. Raises PlanError."""
     if replica_of is None:
         return neediest(snapshot, at.host, zone_of(view)) if replica else None
     primary = find_one(snapshot, replica_of)

@@ -85,7 +85,7 @@ def command(
 
 
 def _ports(cluster: LocalCluster, host: str, base_port: int | None) -> Sequence[int]:
-    """Those that the nodes have, if nobody else uses them. Raises CtlError."""
+    """The nodes' current ports if they are free and no base port is given, else new ones. Raises CtlError."""
     before = [node.port for node in cluster.nodes]
     if base_port is None and not any(ports.taken(host, port, 1) for port in before):
         return before

@@ -27,7 +27,7 @@ def command(plan: Path, **options: Any) -> None:
 
 
 def read_plan(path: Path) -> Change:
-    """Raises UsageError for a file that cannot be read, PlanError for what is not a plan."""
+    """Raises UsageError if the file cannot be read, PlanError if it is not a plan."""
     try:
         text = path.read_text()
     except OSError as error:

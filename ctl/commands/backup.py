@@ -28,7 +28,7 @@ from ctl.render.backup_page import backup_page
 from ctl.render.console import say, stdout
 
 DAILY_S = 26 * 3600.0
-"""A day, and some time for a backup."""
+"""One day, plus some time for the backup itself."""
 EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-restore"
 
 
@@ -118,7 +118,7 @@ def _only_look(where: Path, test: RestoreTest | None, store: Store, options: Map
 
 
 def _refuse_max_age(options: Mapping[str, Any]) -> None:
-    """Where it would say nothing. Raises UsageError."""
+    """Rejects --max-age where it would have no effect. Raises UsageError."""
     if options["max_age"]:
         raise UsageError("--max-age is for a folder of backups", "Add --keep-daily N, or leave it out.")
 

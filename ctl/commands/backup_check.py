@@ -1,4 +1,4 @@
-"""`ctl cluster backup --verify` and `--list`: looks at backups that are there."""
+"""`ctl cluster backup --verify` and `--list`: examines existing backups."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from ctl.render.console import say, stdout
 
 
 def check(where: Path, *, as_json: bool) -> Manifest:
-    """The manifest of a backup of which every file is as it was written. Raises BackupError."""
+    """Verifies that every file of a backup is intact, and returns the manifest. Raises BackupError."""
     manifest = read_manifest(where)
 
     async def read() -> None:
@@ -51,7 +51,7 @@ def check_one(where: Path, test: RestoreTest | None, *, as_json: bool) -> Manife
 def show_one(
     manifest: Manifest, where: Path, words: dict[str, machine.Json], compared: int | None, *, as_json: bool
 ) -> None:
-    """`compared` keys were alike when it was restored as a test; None for no test."""
+    """`compared` is the number of keys that matched in a test restore; None if there was no test."""
     if as_json:
         tested = {} if compared is None else {"tested_keys": compared}
         say(machine.text({**words, **show.manifest_document(manifest, where), **tested}))
@@ -69,7 +69,7 @@ def _test(where: Path, test: RestoreTest, *, as_json: bool) -> int:
 
 
 def list_folder(folder: Path, max_age_s: float | None, *, as_json: bool) -> None:
-    """Ends with status 1 when something is damaged, or the latest good one is older than that."""
+    """Exits with status 1 if a backup is damaged, or the latest good one is older than `max_age_s`."""
     (backups, wrong), now_s = read_all(folder), time.time()
     backups.sort(key=lambda each: (each.manifest.number, each.manifest.started_ms))
     last = latest_good(backups)
@@ -89,8 +89,8 @@ def list_folder(folder: Path, max_age_s: float | None, *, as_json: bool) -> None
 def check_folder(
     folder: Path, store: Store, test: RestoreTest | None, max_age_s: float | None, *, as_json: bool
 ) -> None:
-    """Each backup of the folder; what is found damaged is noted, so that `restore` and --keep-… pass over it.
-    Backups in a store are left out unless there is a command to get them.
+    """Checks each backup in the folder and records any damage, so that `restore` and --keep-… skip it.
+    Backups in a store are checked only if there is a command to fetch them.
     """
     for taken in read_all(folder)[0]:
         is_elsewhere = taken.record.stored and not is_here(folder, taken)
@@ -110,6 +110,6 @@ def check_folder(
         if failure != taken.record.failure:
             write_record(where, replace(taken.record, failure=failure))
         if test is not None and not failure:
-            with suppress(BackupError):  # which the record tells
+            with suppress(BackupError):  # the backup's record reports the failure
                 _test(where, test, as_json=as_json)
     list_folder(folder, max_age_s, as_json=as_json)

@@ -1,4 +1,4 @@
-"""Options of `backup` and `restore` that are about folders of backups and object stores."""
+"""Options of `backup` and `restore` for backup folders and object stores."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def seconds(text: str | float) -> float:
 
 
 def keep_options(function: Decorated) -> Decorated:
-    """The arguments of `keep_of`."""
+    """Adds the options that `keep_of` reads."""
     for name, what in (
         ("monthly", "each of the last N months"),
         ("weekly", "each of the last N weeks"),
@@ -44,7 +44,7 @@ def keep_of(options: Mapping[str, Any]) -> Keep:
 
 
 def store_options(function: Decorated) -> Decorated:
-    """The arguments of `store_of`: all commands."""
+    """Adds all the options that `store_of` reads."""
     timeout = click.option(
         "--store-timeout",
         type=seconds,
@@ -59,7 +59,7 @@ def store_options(function: Decorated) -> Decorated:
 
 
 def fetch_option(function: Decorated) -> Decorated:
-    """That to read alone."""
+    """Adds only --fetch-with, for verbs that just read from a store."""
     return _command("fetch", "Command that gets $BACKUP_NAME from the store into the file $BACKUP_FILE.")(
         function
     )
@@ -71,7 +71,7 @@ def _command(verb: str, text: str) -> Callable[[Decorated], Decorated]:
 
 
 def store_of(options: Mapping[str, Any]) -> Store:
-    """Raises UsageError for a store without a way back."""
+    """Raises UsageError if --test-restore is used with a store but without --fetch-with."""
     store, fetch, remove = (options.get(f"{verb}_with") or "" for verb in ("store", "fetch", "remove"))
     if store and not fetch and options.get("test_restore"):
         raise UsageError(

@@ -1,4 +1,4 @@
-"""`ctl cluster backup` with --keep-…, --every or --store-with: a folder gets one backup after the other."""
+"""`ctl cluster backup` with --keep-…, --every or --store-with: a series of backups in one folder."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RETRY_S = 600.0
 
 @dataclass(frozen=True, slots=True)
 class Repeating:
-    """One run, or with `every_s` one after the other until Ctrl-C."""
+    """Takes one backup, or one every `every_s` seconds until Ctrl-C."""
 
     ask: Ask
     schedule: Schedule
@@ -33,7 +33,7 @@ class Repeating:
     as_json: bool
 
     def run(self) -> None:
-        """Raises CtlError, KeyboardInterrupt unless it came while nothing was done."""
+        """Raises CtlError, or KeyboardInterrupt. An interrupt between backups just returns."""
         if self.every_s is None:
             self._once()
             return
@@ -51,8 +51,8 @@ class Repeating:
                 wait_s = min(self.every_s, RETRY_S)
 
     def _due_in_s(self, every_s: float) -> float:
-        """Counted from the latest backup there, so a restart neither adds one nor leaves one out. Whatever
-        the clock says, it is at most `every_s`.
+        """Seconds until the next backup: at most `every_s`, even if the clock is wrong. They count from the
+        folder's latest backup, so a restart neither adds nor skips one.
         """
         if not self.schedule.folder.is_dir():
             return 0.0
@@ -62,7 +62,7 @@ class Repeating:
         return min(every_s, max(0.0, last.manifest.started_ms / 1000 + every_s - time.time()))
 
     def _wait(self, seconds: float) -> bool:
-        """False when a signal has ended it."""
+        """Returns False if a signal interrupted the wait."""
 
         async def sleep() -> None:
             if not self.as_json:

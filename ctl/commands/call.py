@@ -59,7 +59,7 @@ def command(
 
 
 def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
-    """The members that --node means. Raises PlanError for a name that is none."""
+    """The members that --node selects. Raises PlanError for an unknown name."""
     groups = {"all": snapshot.members, "primaries": snapshot.primaries, "replicas": snapshot.replicas}
     return list(groups[name]) if name in groups else [find_one(snapshot, name)]
 

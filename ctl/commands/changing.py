@@ -1,4 +1,4 @@
-"""What verbs that change a cluster share: plan → show → confirm → run → outcome, and the options for it."""
+"""Shared by verbs that change a cluster: plan → show → confirm → run → outcome, and their options."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ from ctl.render.words import duration
 from ctl.sentinels import WatchedSnapshot
 from ctl.snapshot import ClusterSnapshot
 
-NEW_PASSWORD = "SHOAL_NEW_PASSWORD"  # not in a plan, so `apply`, `resume` and `rollback` may need it, too
+NEW_PASSWORD = "SHOAL_NEW_PASSWORD"  # not stored in plans, so `apply`, `resume` and `rollback` may need it
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 Planner = Callable[[Fleet, ClusterSnapshot], Awaitable[Change]]
 
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """How a change is to be made, whatever it is."""
+    """Settings that apply to any kind of change."""
 
     where: Target
     dry_run: bool
@@ -64,13 +64,13 @@ class Terms:
 
     @classmethod
     def of(cls, options: dict[str, Any]) -> Terms:
-        """Of the options of `change_options`. Raises UsageError for a cluster that is not there."""
+        """Builds the terms from `change_options`. Raises UsageError if there is no cluster."""
         where = target(options["addr"], options["directory"], options["user"], options["password"])
         return cls._of(options, where, None)
 
     @classmethod
     def of_watched(cls, options: dict[str, Any]) -> Terms:
-        """Of the options of `watched_change_options`. Raises UsageError for sentinels that are not there."""
+        """Builds the terms from `watched_change_options`. Raises UsageError if there are no sentinels."""
         found = sentinel_target(options)
         where = Target(found.watch.sentinels, found.watch.server_credentials, found.local)
         return cls._of(options, where, found.watch)
@@ -92,7 +92,7 @@ class Terms:
 
     @property
     def program(self) -> str:
-        """What the verbs for it begin with."""
+        """The command prefix for this kind of deployment."""
         return "ctl sentinel" if self.watch else "ctl cluster"
 
     @property
@@ -110,12 +110,12 @@ class Terms:
 
 
 def change_options(function: Decorated) -> Decorated:
-    """--dry-run, --out and those of `run_options`."""
+    """Adds --dry-run, --out and the `run_options`."""
     return _plan_options(run_options(function))
 
 
 def watched_change_options(function: Decorated) -> Decorated:
-    """The same for a primary that sentinels watch."""
+    """Like `change_options`, for a primary that sentinels watch."""
     return _plan_options(watched_run_options(function))
 
 
@@ -133,13 +133,13 @@ def _timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
 
 
 def watched_run_options(function: Decorated) -> Decorated:
-    """--timeout, --html, --yes, --json and which sentinels."""
+    """Adds --timeout, --html, --yes, --json and the options that select the sentinels."""
     timeout = _timeout_option("Seconds for each step, except waiting for clients.")
     return timeout(html_option(watch_options(yes_option(json_option(function)))))
 
 
 def run_options(function: Decorated) -> Decorated:
-    """--timeout, --html, --yes, --json and which cluster."""
+    """Adds --timeout, --html, --yes, --json and the options that select the cluster."""
     timeout = _timeout_option("Seconds for each step, except moving slots.")
     by_migrate = click.option(
         "--no-atomic",
@@ -150,7 +150,7 @@ def run_options(function: Decorated) -> Decorated:
 
 
 def make_change(terms: Terms, planner: Planner) -> None:
-    """Everything after the arguments. Raises CtlError."""
+    """Plans the change against the live cluster and proposes it. Raises CtlError."""
 
     async def plan() -> Change:
         async with terms.where.fleet() as fleet:
@@ -160,7 +160,7 @@ def make_change(terms: Terms, planner: Planner) -> None:
 
 
 def propose(terms: Terms, change: Change) -> None:
-    """Shows it, asks, and carries it out. Raises CtlError."""
+    """Shows the change, asks for confirmation, and carries it out. Raises CtlError."""
     if not change.steps:
         _nothing(change, as_json=terms.as_json)
     elif terms.dry_run or terms.out is not None:
@@ -170,9 +170,9 @@ def propose(terms: Terms, change: Change) -> None:
 
 
 def ask_and_run(change: Change, terms: Terms) -> None:
-    """Nobody is asked about a change that would be refused. Raises CtlError."""
+    """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
     snapshot = run(terms.place.look)
-    # A change that is still running is left to the lock, which knows who runs it.
+    # The lock rejects a change that is still running, and can name who runs it.
     stopped = [each for each in unfinished(terms.place.journals, snapshot) if not at_work(each)]
     check_may_begin(change, snapshot, stopped)
     if not terms.as_json:
@@ -184,7 +184,7 @@ def ask_and_run(change: Change, terms: Terms) -> None:
 async def build(
     fleet: Fleet, snapshot: ClusterSnapshot, verb: str, title: str, steps: tuple[Step, ...], *risks: str
 ) -> Change:
-    """A change of `steps`, whose moves are given their costs. Raises CtlError."""
+    """Builds a change from `steps`, with a cost estimate for each move. Raises CtlError."""
     moves = [step for step in steps if isinstance(step, Move)]
     costs = await costs_of(fleet, snapshot, moves)
     atomic = costs.atomic and not click.get_current_context().params.get("no_atomic")
@@ -218,7 +218,7 @@ def _show_only(change: Change, terms: Terms) -> None:
 
 
 def _write(path: Path, change: Change) -> None:
-    """Private, since a plan may hold a password; whole or not at all."""
+    """Writes the plan atomically. The file is private, since a plan may contain a password."""
     temporary = path.with_name(path.name + ".tmp")
     try:
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
@@ -229,7 +229,7 @@ def _write(path: Path, change: Change) -> None:
 
 
 def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]]) -> None:
-    """Runs and shows the outcome. Raises CtlError."""
+    """Runs the change and shows the outcome. Raises CtlError."""
     told: list[Progress] = []
     if terms.html is not None:
         refuse_unwritable([terms.html])
@@ -273,7 +273,7 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
 
 
 def _upgraded(result: Result) -> list[dict[str, machine.Json]]:
-    """What each node that was restarted ran before, and runs now."""
+    """The server version of each restarted node, before and after."""
     now = {member.node_id: member.server for member in result.snapshot.members}
     name = result.change.roster.name
     return [

@@ -50,6 +50,6 @@ def command(
 
 
 async def look_closely(where: Target) -> Inspection:
-    """The cluster now, with all that its nodes tell. Raises UnreachableError."""
+    """Takes a snapshot of the cluster, with all facts that its nodes report. Raises UnreachableError."""
     async with where.fleet() as fleet:
         return await inspect(fleet, where.seeds)

@@ -1,7 +1,7 @@
-"""What verbs share: their options, which cluster is meant, and how they end.
+"""What verbs share: their options, selecting the cluster, and exit handling.
 
-A verb raises CtlError and returns nothing else than success; `Verb` turns that into one line, a hint and an
-exit status, and Ctrl-C likewise. A verb is a plain function that calls `run` with its asynchronous part.
+A verb returns only on success and raises CtlError otherwise. `Verb` turns the error, or Ctrl-C, into one
+line, a hint and an exit status. A verb is a plain function that passes its asynchronous part to `run`.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ PLACES = "ctl.places"
 STOPPING_NOTED_S = 0.7
 STOPPING = "ctl: stopping after the step that is under way"
 ANSWER_WITHIN_S = 2.0
-"""How long a pipe may take to say yes: one that is open and silent is nobody's."""
+"""How long to wait for a confirmation on a pipe. An open but silent pipe counts as no answer."""
 ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-"""For `run`: the signals after which a verb that has something to clean up ends in order."""
+"""For `run`: the signals that trigger an orderly exit in verbs that have to clean up."""
 GLANCE_S = 1.0
-"""`status` and `nodes` do not wait longer for silent nodes, but show what the others say."""
+"""How long `status` and `nodes` wait for unresponsive nodes before showing what the others report."""
 
 Addresses: TypeAlias = tuple[Address, ...]
 Result = TypeVar("Result")
@@ -50,13 +50,13 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
 class Shared(click.Option):
-    """An option that most verbs have: help lists these in a group of their own."""
+    """An option that most verbs have; help lists these in a separate group."""
 
 
 class Verb(click.Command):
-    """A command that ends as the exit statuses say; its help lists them, after an `example`.
+    """A command that exits with ctl's standard statuses. Its help lists them after an `example`.
 
-    Each takes --yes, so that a script can give it to all; most never ask.
+    Every verb accepts --yes, so that a script can always pass it; most verbs never ask.
     """
 
     def __init__(self, *args: Any, example: str, **kwargs: Any) -> None:
@@ -74,7 +74,7 @@ class Verb(click.Command):
             self.params.append(never_asks)
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """The verb's own first."""
+        """Lists the verb's own options before the shared ones."""
         help_option = self.get_help_option(ctx)
         own: list[tuple[str, str]] = []
         shared: list[tuple[str, str]] = []
@@ -97,7 +97,7 @@ class Verb(click.Command):
 
 
 def _for_this_cluster(ctx: click.Context, hint: str) -> str:
-    """Adds a typed --addr or --dir to a hint's `resume` and `rollback`, so they mean the same cluster."""
+    """Adds an explicit --addr or --dir to `resume` and `rollback` in a hint, to target the same cluster."""
     for name, option in (("addr", "--addr"), ("directory", "--dir")):
         value = ctx.params.get(name)
         if value and ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE:
@@ -120,7 +120,7 @@ def _end(ctx: click.Context, text: str, hint: str, status: int) -> NoReturn:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The cluster that a verb is for. `local` is set for one that ctl started here."""
+    """The cluster that a verb acts on. `local` is set if ctl started it on this machine."""
 
     seeds: tuple[Address, ...]
     credentials: Credentials
@@ -144,7 +144,7 @@ def directory_option(function: Decorated) -> Decorated:
 
 
 def directory_of(default: str, variable: str, help_text: str) -> Callable[[Decorated], Decorated]:
-    """--dir, for what has a directory of its own."""
+    """A --dir option with its own default, environment variable and help text."""
     return click.option(
         "--dir",
         "directory",
@@ -159,7 +159,7 @@ def directory_of(default: str, variable: str, help_text: str) -> Callable[[Decor
 
 
 def credentials_options(function: Decorated, *, key_option: str = "--key") -> Decorated:
-    """--user, --password, and redis-cli's options for TLS: the arguments of `credentials`."""
+    """Adds the options that `credentials` reads: --user, --password, and redis-cli's TLS options."""
     user = click.option(
         "--user", cls=Shared, envvar="SHOAL_USER", show_envvar=True, help="User to authenticate as."
     )
@@ -170,7 +170,7 @@ def credentials_options(function: Decorated, *, key_option: str = "--key") -> De
 
 
 def _tls_options(function: Decorated, key_option: str) -> Decorated:
-    """Their values are not arguments of the verb: `credentials` finds them in the context."""
+    """Adds the TLS options. The verb does not receive them: `credentials` reads them from the context."""
 
     def option(
         name: str, field: str, help_text: str, *, flag: bool = False, file: bool = False, variable: str = ""
@@ -208,8 +208,8 @@ def _keep_tls_option(ctx: click.Context, parameter: click.Parameter, value: obje
 
 
 def credentials(user: str | None, password: str | None, *, tls: bool | None = None) -> Credentials:
-    """What the verb's options say; `tls` in place of --tls. Raises UsageError for options that do not go
-    together.
+    """Builds credentials from the verb's options; `tls` overrides --tls. Raises UsageError for options that
+    do not go together.
     """
     given = dict(click.get_current_context().meta.get(TLS, {}))
     on = given.pop("on", False)
@@ -221,9 +221,9 @@ def credentials(user: str | None, password: str | None, *, tls: bool | None = No
 
 
 def target_options(function: Decorated, *, key_option: str = "--key") -> Decorated:
-    """--addr, --dir, --user, --password: the arguments of `target`, and options for TLS.
+    """Adds the options that `target` reads: --addr, --dir, --user, --password and the TLS options.
 
-    `key_option` is the name of --cert's key, for a verb to which --key means something else.
+    `key_option` renames the option for --cert's key, for verbs that use --key for something else.
     """
     addr = click.option(
         "--addr",
@@ -238,8 +238,8 @@ def target_options(function: Decorated, *, key_option: str = "--key") -> Decorat
 
 
 def places_argument(function: Decorated) -> Decorated:
-    """`HOST:PORT…` behind the verb, for one that has no other arguments: the same as --addr. `target` finds
-    it in the context.
+    """Accepts `HOST:PORT…` after the verb, equivalent to --addr, for verbs without other arguments. `target`
+    reads it from the context.
     """
 
     def keep(ctx: click.Context, _parameter: click.Parameter, value: tuple[Addresses, ...]) -> None:
@@ -252,7 +252,7 @@ def places_argument(function: Decorated) -> Decorated:
 
 
 def address(text: str | Address) -> Address:
-    """A click type. A port alone is one of this machine."""
+    """A click type. A bare port means this machine."""
     if isinstance(text, Address):
         return text
     try:
@@ -262,16 +262,16 @@ def address(text: str | Address) -> Address:
 
 
 def addresses(text: str | Addresses) -> Addresses:
-    """A click type: one address, or several with commas between them."""
+    """A click type: comma-separated addresses."""
     if not isinstance(text, str):
         return text
     return tuple(address(word.strip()) for word in text.split(",") if word.strip())
 
 
 def target(addr: Addresses | None, directory: Path, user: str | None, password: str | None) -> Target:
-    """The cluster of `addr`, else the one recorded in `directory`. Raises UsageError for neither.
+    """The cluster at `addr`, or else the one recorded in `directory`. Raises UsageError if there is neither.
 
-    A --dir that was typed counts more than an address from the environment.
+    A --dir on the command line overrides an address from the environment.
     """
     given = credentials(user, password)
     ctx = click.get_current_context()
@@ -288,14 +288,14 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
 
 
 def local_cluster(directory: Path) -> LocalCluster:
-    """Raises UsageError when there is none, CtlError for a copy of one."""
+    """Raises UsageError if `directory` holds no cluster, CtlError if it holds a copy of one."""
     cluster = any_local_cluster(directory)
     refuse_copy(cluster)
     return cluster
 
 
 def any_local_cluster(directory: Path) -> LocalCluster:
-    """The same, or a copy, for what leaves the original alone. Raises UsageError."""
+    """Like `local_cluster`, but accepts a copy; for verbs that spare the original. Raises UsageError."""
     cluster = load(directory)
     if cluster is None:
         raise UsageError(
@@ -311,8 +311,8 @@ def any_local_cluster(directory: Path) -> LocalCluster:
 
 
 def finished_cluster(directory: Path) -> LocalCluster:
-    """The same, of a creation that came to its end. Raises CtlError for another: only `create` and `destroy`
-    can do something with what that left.
+    """Like `local_cluster`, but also raises CtlError if the cluster's creation failed: only `create` and
+    `destroy` can handle what is left then.
     """
     cluster = local_cluster(directory)
     refuse_unfinished(cluster)
@@ -320,7 +320,7 @@ def finished_cluster(directory: Path) -> LocalCluster:
 
 
 def refuse_unfinished(cluster: LocalCluster) -> None:
-    """Raises CtlError for one whose creation failed."""
+    """Raises CtlError if the cluster's creation failed."""
     if cluster.phase == "failed":
         raise CtlError(
             f"the cluster in {cluster.directory} was never finished: its creation failed",
@@ -330,7 +330,7 @@ def refuse_unfinished(cluster: LocalCluster) -> None:
 
 
 async def look(where: Target, *, patience_s: float | None = None) -> ClusterSnapshot:
-    """The cluster now; `patience_s` is that of `gather`. Raises UnreachableError."""
+    """Takes a snapshot of the cluster; `patience_s` is passed to `gather`. Raises UnreachableError."""
     async with where.fleet() as fleet:
         return await gather(fleet, where.seeds, patience_s=patience_s)
 
@@ -338,11 +338,11 @@ async def look(where: Target, *, patience_s: float | None = None) -> ClusterSnap
 def run(
     function: Callable[[], Awaitable[Result]], *, ends: Sequence[signal.Signals] = (signal.SIGINT,)
 ) -> Result:
-    """The asynchronous part of a verb. Exceptions arrive bare, not in groups.
+    """Runs the asynchronous part of a verb. Exceptions are unwrapped from their groups.
 
-    Ctrl-C, or another signal in `ends`, cancels `function`, so it takes effect where something waits and
-    never between two lines that belong together. Raises KeyboardInterrupt then, unless `function` makes a
-    CtlError of its cancellation.
+    Ctrl-C, or another signal in `ends`, cancels `function`. It therefore takes effect only at an await, never
+    between two lines that belong together. This raises KeyboardInterrupt, unless `function` turns the
+    cancellation into a CtlError.
     """
     try:
         return trio.run(_interruptible, function, ends)
@@ -363,7 +363,7 @@ async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequen
                     scope.cancel()
                     await trio.sleep(STOPPING_NOTED_S)
                     with suppress(OSError):  # the terminal may be gone
-                        # Not click.echo, which writes past a progress display into its line.
+                        # Not click.echo, which bypasses a progress display and would write into its line.
                         print(STOPPING, file=sys.stderr)
 
             nursery.start_soon(cancel_on_interrupt)
@@ -376,7 +376,7 @@ async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequen
 
 
 def confirm(question: str, *, yes: bool, as_json: bool) -> None:
-    """Returns when the answer is yes. Raises CtlError for no, UsageError where nobody can be asked."""
+    """Returns if the answer is yes. Raises CtlError for no, UsageError if there is nobody to ask."""
     if yes:
         return
     if sys.stdin.isatty() and os.environ.get("TERM") != "dumb" and not as_json:
@@ -395,12 +395,12 @@ def confirm(question: str, *, yes: bool, as_json: bool) -> None:
 
 
 def _piped_answer() -> str:
-    """A line of standard input, as `yes |` gives it; empty for none."""
+    """Reads a line of piped standard input, as from `yes |`; empty if there is none."""
     if sys.stdin.isatty():
         return ""
     try:
         ready, _, _ = select.select([sys.stdin], [], [], ANSWER_WITHIN_S)
-    except (OSError, ValueError):  # no file of the system, or closed
+    except (OSError, ValueError):  # stdin has no file descriptor, or is closed
         ready = [sys.stdin]
     try:
         return sys.stdin.readline() if ready else ""

@@ -55,7 +55,7 @@ WILDCARDS = ("0.0.0.0", "::", "*")
 
 
 class CreateVerb(Verb):
-    """Takes `-- --directive value …` away before click would take those words for addresses."""
+    """Removes `-- --directive value …` from the arguments, which click would otherwise parse as addresses."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if "--" in args:
@@ -133,7 +133,7 @@ def command(
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """How it is to be done, whatever is to be done."""
+    """Settings shared by both ways of creating a cluster."""
 
     timeout_s: float
     if_missing: bool
@@ -209,7 +209,7 @@ def _local_spec(
 
 
 def refuse_host(host: str, directives: Sequence[Directive]) -> None:
-    """Raises UsageError for an address on which nobody could reach local nodes."""
+    """Raises UsageError if clients could not use local nodes on `host`."""
     if host in WILDCARDS:
         raise UsageError(
             f"--host {host} is not an address that others can use",
@@ -224,7 +224,7 @@ def refuse_host(host: str, directives: Sequence[Directive]) -> None:
 
 
 def with_durable(given: Sequence[Directive], replicas: int, server: str | None) -> list[Directive]:
-    """`given`, and what else the durable mode needs. Raises UsageError where it cannot be had."""
+    """`given` plus the other directives that durable mode needs. Raises UsageError if it is not possible."""
     if not replicas:
         raise UsageError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
     if server is not None:

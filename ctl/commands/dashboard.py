@@ -126,7 +126,7 @@ class Show:
     browser: bool
 
     async def run(self) -> None:
-        """Until it is cancelled. Raises CtlError when nobody answers, or the port is taken."""
+        """Runs until cancelled. Raises CtlError if no node answers or the port is in use."""
         where = self.where
         sampler = Sampler(where.credentials, where.seeds, interval_s=self.interval_s, times=True)
         with TemporaryDirectory(prefix="shoal-dashboard-") as directory:
@@ -155,5 +155,5 @@ class Show:
 
 
 def has_screen() -> bool:
-    """Without one, Python would start a browser that takes this terminal."""
+    """Whether there is a graphical display. Without one, Python would start a browser in this terminal."""
     return sys.platform == "darwin" or bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))

@@ -1,4 +1,4 @@
-"""What the dashboard's server answers: the page's files, looks at the cluster as they come, and changes."""
+"""The routes of the dashboard's server: the page's files, a stream of cluster samples, and changes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CHANGES = "changes/"
 
 
 class Site:
-    """Answers requests that the gate lets pass. Without a `changer` nothing can be changed."""
+    """Answers the requests that the gate admits. Without a `changer` the site is read-only."""
 
     def __init__(self, gate: Gate, observer: Observer, changer: Changer | None, interval_s: float) -> None:
         self._gate = gate
@@ -53,7 +53,7 @@ class Site:
         return self._files.get(name or FIRST) or text(404, "There is no such page.")
 
     async def _events(self) -> AsyncGenerator[bytes, None]:
-        """What there is first, then a look after the other, and closer ones when there are."""
+        """Streams the current state, then each new sample, plus new inspections and fail-overs."""
         observer = self._observer
         look, closer, takeovers = observer.look, None, None
         allowed = self._changer is not None
@@ -99,7 +99,7 @@ class Site:
         return _told(202, self._doing())
 
     def _doing(self) -> Json:
-        """What was asked for on the page, and how the last of it ended."""
+        """The state of the change requested on the page, and the outcome of the last one."""
         changer = self._changer
         if changer is None:
             return None
@@ -114,7 +114,7 @@ def _told(status: int, document: Json) -> Reply:
 
 
 def _wish(body: bytes) -> tuple[str, dict[str, str]]:
-    """Of `{"verb": …, "values": {name: text}}`. Raises UsageError for anything else."""
+    """Parses `{"verb": …, "values": {name: text}}`. Raises UsageError for anything else."""
     match _parsed(body):
         case {"verb": str(verb), "values": dict(values)}:
             if all(isinstance(value, str) and "\0" not in value for value in values.values()):
@@ -123,7 +123,7 @@ def _wish(body: bytes) -> tuple[str, dict[str, str]]:
 
 
 def _number(body: bytes) -> int:
-    """Of `{"number": …}`. Raises UsageError for anything else."""
+    """Parses `{"number": …}`. Raises UsageError for anything else."""
     match _parsed(body):
         case {"number": int(number)}:
             return number

@@ -43,7 +43,7 @@ def command(directory: Path, timeout: float, yes: bool, as_json: bool) -> None:
 
 
 def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) -> None:
-    """Asks before it does. Raises CtlError."""
+    """Asks for confirmation first. Raises CtlError."""
     count = plural(len(cluster.nodes), "node")
     confirm(
         f"Stop {plural(len(cluster.running), 'running node')} and remove the data of {count} in "

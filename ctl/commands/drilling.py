@@ -1,4 +1,4 @@
-"""What the drills share: plan → show → confirm → run → report → exit status, and the options for it."""
+"""What the drills share: plan → show → confirm → run → report → exit status, and their options."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ PAGE = click.Path(path_type=Path, dir_okay=False)
 
 
 def drill_options(function: Decorated) -> Decorated:
-    """Limits, the workload, the page, and which cluster."""
+    """Adds the options for limits, the workload, the report, and selecting the cluster."""
     number = click.FloatRange
     count = click.IntRange
     for name, values, default, text in reversed(
@@ -61,7 +61,7 @@ def duration_option(function: Decorated) -> Decorated:
 
 
 def command_options(function: Decorated) -> Decorated:
-    """For clusters that ctl did not start."""
+    """Adds --fault-command and --heal-command, for clusters that ctl did not start."""
     fault = "Shell command that breaks $DRILL_NODE, if ctl cannot (also: $DRILL_HOST, $DRILL_PORT)."
     heal = "Shell command that repairs it."
     mend = click.option("--heal-command", metavar="COMMAND", help=heal)
@@ -69,7 +69,7 @@ def command_options(function: Decorated) -> Decorated:
 
 
 def sentinel_options(function: Decorated) -> Decorated:
-    """For a primary that is in no cluster."""
+    """Adds the options for a primary that sentinels watch."""
     on = click.option(
         "--sentinel", is_flag=True, help="A primary that sentinels watch; --addr and --dir are then theirs."
     )
@@ -77,7 +77,7 @@ def sentinel_options(function: Decorated) -> Decorated:
 
 
 def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
-    """Everything after the arguments. Raises CtlError; ends with status 1 when a limit is broken."""
+    """Plans, runs and reports a drill. Raises CtlError; exits with status 1 if a limit is exceeded."""
     as_json = options["as_json"]
     if options.get("sentinel"):
         where, watch = _watched(options)
@@ -111,7 +111,7 @@ def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
 
 
 def _watched(options: dict[str, Any]) -> tuple[Target, Watch]:
-    """The servers as a target, and who watches them."""
+    """The servers as a `Target`, and the `Watch` for their sentinels."""
     found = sentinel_target(as_sentinel_options(options))
     return Target(found.watch.sentinels, found.watch.server_credentials, found.local), found.watch
 

@@ -1,4 +1,4 @@
-"""What `check` and `doctor` share: findings → printed → exit status, and the option for it."""
+"""What `check` and `doctor` share: findings → output → exit status, and the --fail-on option."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ def tell(
     told_too: str = "",
     advice: bool = False,
 ) -> None:
-    """Prints the findings, with `facts` in the document and `told_too` in the last line. Where warnings are
-    `advice`, the cluster is well all the same.
+    """Prints the findings. `facts` go into the JSON document, `told_too` into the last line. With `advice`,
+    warnings do not affect the health shown in the headline.
 
-    Ends with status 1 when there is a problem of severity `fail_on` or worse.
+    Exits with status 1 if there is a problem of severity `fail_on` or worse.
     """
     known = [each for each in findings if each.severity == "error" or not advice]
     if isinstance(snapshot, SentinelSnapshot):

@@ -34,7 +34,7 @@ from ctl.render.fix import document, print_diagnosis, print_left
 from ctl.render.progress import progress
 from ctl.render.words import plural
 
-# What a repair has changed needs a moment to be heard by all, and a cluster to accept commands again.
+# After a repair, the change needs a moment to reach all nodes, and the cluster to accept commands again.
 AFTERWARDS_S = 5.0
 
 
@@ -127,7 +127,7 @@ async def _repair(
     patience_s: float,
     timeout_s: float,
 ) -> tuple[Inspection, Diagnosis]:
-    """The cluster after it, and what is left."""
+    """Runs the repairs. Returns the cluster's state afterwards, and what is still wrong."""
     async with where.fleet() as fleet:
         await carry_out(
             diagnosis.change, fleet, where.credentials, where.seeds, on_event, timeout_s=timeout_s

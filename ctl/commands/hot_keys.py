@@ -25,7 +25,7 @@ from ctl.render.cluster import print_costly_keys
 from ctl.render.console import say, stdout
 from ctl.snapshot import ClusterSnapshot
 
-KEYS_MAX = 64  # that a node tells of
+KEYS_MAX = 64  # the most keys that a node reports
 
 
 @click.command("hot-keys", cls=Verb, example="ctl cluster hot-keys --seconds 30 --by traffic")

@@ -81,7 +81,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     """
     as_json = options["as_json"]
     typed = click.get_current_context().get_parameter_source("pause") == ParameterSource.COMMANDLINE
-    if typed and not options["cutover"] and not as_json:  # no error: earlier versions accepted it
+    if typed and not options["cutover"] and not as_json:  # not an error: earlier versions accepted it
         say("warning: --pause has no effect without --cutover", err=True)
     if options["reopen"]:
         _reopen(source, dry_run=dry_run, options=options)
@@ -99,7 +99,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
 
 
 def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
-    """Raises CtlError, UsageError for options that say what to copy."""
+    """Raises CtlError, or UsageError if an option for copying is given."""
     if given := [name for name in COPYING if options[name] not in (None, False)]:
         raise UsageError(f"--reopen copies nothing, so --{given[0].replace('_', '-')} makes no sense with it")
     as_json = options["as_json"]
@@ -160,7 +160,7 @@ def _address(source: str) -> Address:
 
 
 def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
-    """Files where there are some of that name, else a server. Raises CtlError."""
+    """Treats `source` as a file or folder if one exists, otherwise as a server. Raises CtlError."""
     path = Path(source)
     if not path.is_file() and not (path.is_dir() and not source.isdecimal()):  # a number is a port
         node = _address(source)

@@ -31,7 +31,7 @@ def command(node: str | None, directory: Path, following: bool, lines: int, as_j
 
 
 def show_logs(cluster: LocalCluster, node: str | None, lines: int, *, following: bool, as_json: bool) -> None:
-    """Of one node, or of all."""
+    """Shows the log of one node, or of all."""
     nodes = cluster.select([node] if node else [])
     paths = {str(each.port): cluster.log_path(each) for each in nodes}
 

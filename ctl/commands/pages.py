@@ -1,4 +1,4 @@
-"""Reports as files, for verbs that write them beside what they print."""
+"""Report files, which some verbs write in addition to their output."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
 def html_option(function: Decorated) -> Decorated:
-    """--html, for what is shown at the end as a page too."""
+    """Adds --html, which also writes the final report as a page."""
     path = click.Path(path_type=Path, dir_okay=False)
     help_text = "Write an HTML report with charts, in a single file."
     return click.option("--html", type=path, metavar="FILE", help=help_text)(function)
 
 
 def refuse_unwritable(paths: Iterable[Path]) -> None:
-    """Before anything is done. Raises CtlError."""
+    """Raises CtlError if a path's directory is missing. Call it before doing any work."""
     for path in paths:
         if not path.absolute().parent.is_dir():
             raise CtlError(f"cannot write {path}: no such directory")

@@ -72,7 +72,7 @@ def command(weights: tuple[str, ...], use_empty: bool, threshold: float, by: Any
 
 
 def _weights(words: Iterable[str]) -> Iterable[tuple[str, float]]:
-    """Of `NODE=W`. Raises UsageError for another form, a negative weight, and a node given twice."""
+    """Parses `NODE=W`. Raises UsageError for any other form, a negative weight, or a repeated node."""
     seen: set[str] = set()
     for word in words:
         name, equals, text = word.rpartition("=")

@@ -64,8 +64,8 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
 
 
 def found(where: Path, store: Store) -> Path:
-    """The directory with the files of the backup that is meant: `where`, or the latest good one in it, or a
-    copy from the store, which is there until ctl ends. Raises CtlError.
+    """The directory with the backup's files: `where`, the latest good backup in it, or a copy fetched from
+    the store. The copy is removed when ctl exits. Raises CtlError.
     """
     if is_folder_of_backups(where):
         taken = latest_good(read_all(where)[0])
@@ -79,7 +79,7 @@ def found(where: Path, store: Store) -> Path:
     if not store.fetch:
         if where.is_dir():
             raise UsageError(f"the files of {where.name} are in a store", "Give --fetch-with COMMAND.")
-        return where  # which `check` cannot read, and says so
+        return where  # `check` will report that it cannot be read
     copy = click.get_current_context().with_resource(partial_directory(where))
     say(f"ctl: getting {where.name} from the store", err=True)
     run(lambda: store.get(where.name, copy), ends=ENDS)
@@ -87,7 +87,7 @@ def found(where: Path, store: Store) -> Path:
 
 
 def wanted(plan: Restore, *, dry_run: bool, yes: bool, as_json: bool) -> bool:
-    """Shows the plan and asks; False when showing it was all. Raises what `confirm` raises."""
+    """Shows the plan and asks for confirmation; False for a dry run. Raises what `confirm` raises."""
     if dry_run and as_json:
         say(machine.text(show.restore_document(plan)))
     elif dry_run or not as_json:
@@ -98,14 +98,14 @@ def wanted(plan: Restore, *, dry_run: bool, yes: bool, as_json: bool) -> bool:
 
 
 def existing_of(*, replace: bool, skip: bool) -> Existing:
-    """Raises UsageError for both."""
+    """Raises UsageError if both are set."""
     if replace and skip:
         raise UsageError("--replace and --skip-existing are opposites", "Give one of them.")
     return "replace" if replace else "skip" if skip else "refuse"
 
 
 def finish(outcome: Outcome, *, as_json: bool) -> None:
-    """Shows what was done. Whatever the cluster did not take makes it a failure."""
+    """Shows the outcome. Fails if anything was not written to the cluster."""
     outcome.notes += [
         f"Not imported: {plural(number, noun)} in database {db}."
         for (db, noun), number in sorted(outcome.others.items())

@@ -26,7 +26,7 @@ def command(**options: Any) -> None:
 
 
 def go_on(terms: Terms) -> None:
-    """The verb, of a cluster and of sentinels. Raises CtlError."""
+    """Implements `resume` for both clusters and sentinels. Raises CtlError."""
     found = find_unfinished(terms)
     if found is None:
         nothing_unfinished(terms)

@@ -23,7 +23,7 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
 def certificate_options(function: Decorated) -> Decorated:
-    """--new-cert, --new-key, --new-cacert and --both: the arguments of `rotate`."""
+    """Adds the options that `rotate` takes: --new-cert, --new-key, --new-cacert and --both."""
     certificate = click.option(
         "--new-cert", "certificate", metavar="FILE", required=True, help="The nodes' new certificate."
     )
@@ -59,8 +59,8 @@ def command(certificate: str, key: str, authority: str | None, both: str | None,
 def rotate(
     terms: Terms, pair: tuple[str, str], authority: str | None, both: str | None, *, sentinels: bool = True
 ) -> None:
-    """The verb, for a cluster and for a primary with sentinels. `pair` is a certificate and its key. Without
-    `sentinels` only the servers change. Raises CtlError.
+    """Implements the verb for both clusters and sentinels. `pair` is a certificate and its key. If
+    `sentinels` is False, only the servers change. Raises CtlError.
     """
     local = terms.where.local
     if local is not None:

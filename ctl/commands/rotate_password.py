@@ -40,7 +40,7 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
 def rotation_options(function: Decorated) -> Decorated:
-    """[USER], --new-password-file, --quiet-for and --wait: the arguments of `rotate`."""
+    """Adds the parameters that `rotate` takes: [USER], --new-password-file, --quiet-for and --wait."""
     user = click.argument("whose", default=DEFAULT, metavar="[USER]")
     file = click.option(
         "--new-password-file",
@@ -88,7 +88,7 @@ def command(whose: str, file: Path | None, quiet_s: float, wait_s: float | None,
 def rotate(
     terms: Terms, user: str, file: Path | None, quiet_s: float, wait_s: float | None, only: str | None = None
 ) -> None:
-    """The verb, of a cluster and of sentinels. `only` is as for `places_of`. Raises CtlError."""
+    """Implements the verb for clusters and sentinels. `only` is as in `places_of`. Raises CtlError."""
 
     async def check() -> None:
         async with terms.place.deployment() as deployment:
@@ -124,8 +124,8 @@ def rotate(
 async def _found(
     terms: Terms, deployment: Deployment, user: str, only: str | None, patience_s: float | None = None
 ) -> tuple[ClusterSnapshot, dict[str, Holding], tuple[str, ...]]:
-    """All members, what those know of the user whose password is to change, and among whom that is. Raises
-    CtlError for one whose password cannot be changed.
+    """Returns the snapshot, what each affected member knows about `user`, and which kinds of member are
+    affected (nodes, sentinels). Raises CtlError if the user's password cannot be changed.
     """
     snapshot = await deployment.look(terms.place.seeds, patience_s=patience_s)
     known = await holdings_of(deployment, snapshot, user, (only,) if only else (NODES, SENTINELS))
@@ -146,9 +146,9 @@ def counted(snapshot: ClusterSnapshot, among: Collection[str]) -> str:
 
 
 def _new_password(file: Path | None, user: str, check: Callable[[], Awaitable[None]]) -> str:
-    """Never an argument, which others see in the list of processes. `check` comes before a question.
+    """Reads the new password from a file, the environment or a prompt; `check` runs before the prompt.
 
-    Raises CtlError.
+    It is never an argument, which others could see in the process list. Raises CtlError.
     """
     if file is not None:
         try:

@@ -35,6 +35,6 @@ def command(as_json: bool, **options: Any) -> None:
 
 
 async def look(watch: Watch) -> SentinelSnapshot:
-    """All of them now. Raises CtlError."""
+    """Takes a snapshot of the servers and sentinels. Raises CtlError."""
     async with watch.party() as party:
         return await party.look()

@@ -1,4 +1,4 @@
-"""What the verbs of `ctl sentinel` share: which primary is meant, and the options that say it."""
+"""What the verbs of `ctl sentinel` share: selecting the primary, and the options for that."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ADDRESS_VARIABLE = "SHOAL_SENTINELS"
 
 @dataclass(frozen=True, slots=True)
 class SentinelTarget:
-    """The primary that a verb is for. `local` is set for one that ctl started here."""
+    """The primary that a verb acts on. `local` is set if ctl started it on this machine."""
 
     watch: Watch
     local: LocalCluster | None
@@ -47,7 +47,7 @@ def directory_option(function: Decorated) -> Decorated:
 
 
 def watch_options(function: Decorated) -> Decorated:
-    """--addr, --name, --dir and the credentials: the arguments of `sentinel_target`."""
+    """Adds the options that `sentinel_target` reads: --addr, --name, --dir and the credentials."""
     addr = click.option(
         "--addr",
         cls=Shared,
@@ -61,7 +61,7 @@ def watch_options(function: Decorated) -> Decorated:
 
 
 def own_options(function: Decorated) -> Decorated:
-    """What clusters have no use for."""
+    """Adds the options that apply only to sentinels, not to clusters."""
     name = click.option("--name", cls=Shared, help="Which primary, where the sentinels watch several.")
     password = click.option(
         "--sentinel-password",
@@ -74,14 +74,14 @@ def own_options(function: Decorated) -> Decorated:
 
 
 def refuse_own_options(options: dict[str, Any]) -> None:
-    """Of a verb for both, when it is for a cluster. Raises UsageError."""
+    """Raises UsageError for --name when a verb that also supports sentinels is run on a cluster."""
     if options.get("name") is not None:
         raise UsageError("--name is for a primary that sentinels watch", "Add --sentinel.")
 
 
 def as_sentinel_options(options: dict[str, Any]) -> dict[str, Any]:
-    """Of a verb for both, when it is for sentinels: --addr and --dir count where they were typed, else what
-    stands for them is looked for in the places of sentinels.
+    """Adapts a cluster verb's options for sentinels. --addr and --dir are kept if given on the command line;
+    otherwise the sentinels' environment variables and defaults apply.
     """
 
     def typed(option: str) -> bool:
@@ -94,16 +94,16 @@ def as_sentinel_options(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
-    """Of the options of `watch_options`. Raises UsageError when there is no such thing.
+    """Builds the target from `watch_options`. Raises UsageError if there are no such sentinels.
 
-    A --dir that was typed counts more than an address from the environment.
+    A --dir on the command line overrides an address from the environment.
     """
     given = credentials(options["user"], options["password"])
     own = given
     if (password := options["sentinel_password"]) is not None:
         own = replace(given, user=None, password=password or None)
     elif given.password and not given.user:
-        # To a sentinel without a password AUTH with one word is an error, and with the user's name it is not.
+        # A sentinel without a password rejects AUTH with one argument, but accepts it with a user name.
         own = replace(given, user="default")
     ctx = click.get_current_context()
     addr: Addresses | None = options["addr"]
@@ -123,7 +123,7 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
 
 
 def local_sentinels(directory: Path, *, or_copy: bool = False) -> LocalCluster:
-    """Raises UsageError when there are none, CtlError for a copy unless that will do."""
+    """Raises UsageError if `directory` holds no sentinels, and CtlError for a copy unless `or_copy`."""
     cluster = load(directory)
     if cluster is None:
         raise UsageError(

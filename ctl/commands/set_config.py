@@ -52,7 +52,7 @@ def command(words: tuple[str, ...], reads: bool, no_rewrite: bool, **options: An
 
 
 def _typed(name: str) -> str:
-    """A value for the directive, asked for on a terminal."""
+    """Reads the directive's value from standard input, with a prompt on a terminal."""
     if sys.stdin.isatty():
         return str(click.prompt(f"Value of {name}", hide_input=True, err=True))
     return sys.stdin.readline().rstrip("\r\n")

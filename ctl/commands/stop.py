@@ -40,7 +40,7 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
 
 
 def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *, as_json: bool) -> None:
-    """Raises CtlError when one does not end."""
+    """Raises CtlError if a node does not exit."""
     running = [node for node in cluster.select(names) if node.running]
     notes, left = run(lambda: _keep_and_stop(cluster, running, timeout))
     for note in notes if not as_json else ():
@@ -60,7 +60,7 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
 async def _keep_and_stop(
     cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float
 ) -> tuple[list[str], list[int]]:
-    """What could not be kept, and the ids of processes that did not end."""
+    """Returns notes on what could not be saved, and the ids of processes that did not exit."""
     async with Fleet(cluster.credentials, timeout_s=ANSWER_TIMEOUT_S) as fleet:
         notes = await keep(cluster, nodes, fleet)
     return notes, await local.stop(nodes, timeout_s=timeout_s)

@@ -1,4 +1,4 @@
-"""The change that was stopped: what `resume` and `rollback` are about, and what `status` and `check` tell."""
+"""Interrupted changes: `resume` and `rollback` act on them, `status` and `check` report them."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot
 
 if TYPE_CHECKING:
-    from ctl.commands.changing import Terms  # all that changes clusters, which `status` and `check` do not
+    from ctl.commands.changing import Terms  # loads all code for changes; `status` and `check` need none
 
 
 def find_unfinished(terms: Terms) -> Unfinished | None:
-    """By the journals; without one, by the slots that are open. None for nothing. Raises CtlError."""
+    """Finds the change in the journals, or else from open slots; None if there is none. Raises CtlError."""
     from ctl.execute.change import leftover  # as above
 
     snapshot = run(terms.place.look)
@@ -27,7 +27,7 @@ def find_unfinished(terms: Terms) -> Unfinished | None:
 
 
 def tell_unfinished(local: LocalCluster | None, snapshot: ClusterSnapshot) -> list[Finding]:
-    """Changes whose journals are here, and where there is none, the slots that are open."""
+    """Findings for changes with a journal on this machine, or for open slots if there is no journal."""
     found = unfinished(journals_of(local), snapshot)
     told = [begun(each.change, snapshot.program, under_way=at_work(each), rests=each.rests) for each in found]
     return told or left_open(snapshot)

@@ -70,7 +70,7 @@ def command(
 
 
 def _chosen(where: Target, server: str | None, restart_command: str | None) -> tuple[str, ...]:
-    """The command that starts nodes from now on, empty for --restart-command. Raises UsageError."""
+    """The command that will start the nodes; empty with --restart-command. Raises UsageError."""
     if restart_command is not None:
         if server is not None:
             raise UsageError(

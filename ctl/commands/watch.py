@@ -79,11 +79,11 @@ def command(
 
 
 def _until_the_reader_leaves(watch: Callable[[], None]) -> None:
-    """A pipe that nobody reads any more (`| head`) is an end like another."""
+    """Treats a closed pipe (`| head`) as a normal exit."""
     try:
         watch()
     except BrokenPipeError:
-        # Or the interpreter would try to flush, and complain, when it ends.
+        # Otherwise the interpreter would try to flush stdout at exit, and complain.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
@@ -106,7 +106,7 @@ def _follow(where: Target, show: Show, interval_s: float, count: int | None) -> 
 
 
 def _begun(where: Target, now: Sample) -> tuple[Finding, ...]:
-    """Changes that were begun; a journal that cannot be read is for `status` to complain of."""
+    """Findings for unfinished changes. Unreadable journals are ignored here; `status` reports them."""
     try:
         return tuple(tell_unfinished(where.local, now.snapshot))
     except CtlError:
