@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""AROP: one figure for all elements between two indices.
+"""AROP: aggregates the elements between two indices.
 
-Redis computes with C's `long double`, and shows it with 17 digits. A decimal that it could store as a double it takes as that, so 0.07
-is 0.070000000000000007; any other it reads from its text.
+Redis computes with C's `long double` and prints 17 digits. If it could store a decimal as a double, it uses
+that double, so 0.07 is 0.070000000000000007. It parses any other decimal from its text.
 
 Source: the page of AROP; redis-server 8.8 for which texts are numbers.
 """
@@ -33,8 +33,8 @@ cdef enum:
     EQUAL = 6
     USED = 7
 
-    SAFE_BYTES = 6  # of a stored number, the first is its kind; a page of these adds up to what is exact
-    EXACT_DIGITS = 18  # any integer of so many is exact, and so is ten to this power
+    SAFE_BYTES = 6  # of a stored number, including its tag byte; the sum of a page of these is exact
+    EXACT_DIGITS = 18  # any integer with this many digits is exact, and so is ten to this power
     SHOWN_BYTES_MAX = 64
 
 cdef long double EXACT_MAX = 2.0 ** 62
@@ -49,7 +49,7 @@ cdef struct Number:
 
 
 cdef bint _parse_decimal(const char* text, size_t size, long double* value) noexcept nogil:
-    """Reads such a number, as `strtold` does, which takes several times as long."""
+    """Parses a plain decimal with the same result as `strtold`, which takes several times as long."""
     cdef bint is_negative = text[0] == c"-"
     cdef size_t at, places = 0
     cdef int64_t number = 0
@@ -67,7 +67,7 @@ cdef bint _parse_decimal(const char* text, size_t size, long double* value) noex
 
 
 cdef bint _read_number(Item* item, Number* number) noexcept nogil:
-    """Whether an element is a number."""
+    """Parses an element into `number`; False if it is not a number."""
     cdef char[DIGITS_MAX] digits
     cdef double value
     cdef unsigned char first
@@ -80,7 +80,7 @@ cdef bint _read_number(Item* item, Number* number) noexcept nogil:
         return True
     number.is_integer = False
     first = item.text[0] if item.size else 0
-    if first > 57 and (first | 0x20) != c"i":  # neither digits nor a sign, nor infinity
+    if first > 57 and (first | 0x20) != c"i":  # not a digit, a sign or infinity
         return False
     if not is_decimal(item):
         return parse_long_double(item.text, item.size, &number.value)
@@ -92,7 +92,7 @@ cdef bint _read_number(Item* item, Number* number) noexcept nogil:
 
 
 cdef int _operation(Request request, int word) noexcept nogil:
-    """-1 for a word that is none."""
+    """The operation named by argument `word`; -1 if it is unknown."""
     if request.is_word(word, b"sum"):
         return SUM
     if request.is_word(word, b"min"):
@@ -111,7 +111,7 @@ cdef int _operation(Request request, int word) noexcept nogil:
 
 
 cdef int _reply_count(Request request, Walk* walk, int operation) noexcept nogil:
-    """How many elements there are, or equal the last word."""
+    """Replies with the number of elements; for MATCH, only those equal to the last argument."""
     cdef char[DIGITS_MAX] digits
     cdef int64_t count = 0
     cdef uint64_t index
@@ -126,7 +126,7 @@ cdef int _reply_count(Request request, Walk* walk, int operation) noexcept nogil
 
 
 cdef int _reply_bits(Request request, Walk* walk, int operation) noexcept nogil:
-    """All integers, and what is whole of other numbers, bit by bit."""
+    """Replies with the bitwise AND, OR or XOR of all numbers, truncated to integers."""
     cdef int64_t bits = 0
     cdef uint64_t index
     cdef bint has_any = False
@@ -151,7 +151,7 @@ cdef int _reply_bits(Request request, Walk* walk, int operation) noexcept nogil:
 
 
 cdef inline bint _read_short(const Item* item, int64_t* number) noexcept nogil:
-    """Reads an integer of a few digits, which is kept as it is written; False for any other element."""
+    """Parses a short integer that is stored as text; False for any other element."""
     cdef unsigned int digit
     cdef size_t at
     number[0] = 0
@@ -164,7 +164,7 @@ cdef inline bint _read_short(const Item* item, int64_t* number) noexcept nogil:
 
 
 cdef void _add_integers(Walk* walk, long double* total) noexcept nogil:
-    """Adds the integers that come next in a walk which goes on; this is what most arrays with numbers have."""
+    """Adds up the next integers of a forward walk. A fast path: most numeric arrays hold integers."""
     cdef const unsigned char* size = walk.cells.run.sizes + walk.nth
     cdef const unsigned char* end = size + walk.left
     cdef const char* at = walk.at
@@ -188,7 +188,7 @@ cdef void _add_integers(Walk* walk, long double* total) noexcept nogil:
 
 
 cdef int _reply_number(Request request, Walk* walk, int operation) noexcept nogil:
-    """The sum, the least or the greatest of all numbers."""
+    """Replies with the sum, minimum or maximum of all numbers."""
     cdef char[SHOWN_BYTES_MAX] shown
     cdef long double found = 0
     cdef uint64_t index

@@ -1,4 +1,4 @@
-"""Strings with their places, as parts of an array keep them: see cells.pyx."""
+"""Cells: the strings of one part of an array, with their positions. See cells.pyx."""
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
@@ -8,32 +8,32 @@ from node.engine.numbers cimport write_integer
 
 cdef enum:
     HEAD_BYTES = 6
-    WIDTH_SHIFT = 12  # in the head's count
+    WIDTH_SHIFT = 12  # where the width code starts in the header's count field
     CELLS_BYTES_MAX = 32768
     CELLS_MAX = 256
-    KEPT_MAX = 63  # bytes of a string; longer ones stand elsewhere
-    SMALL_KEPT_MAX = 250  # in a small array, which has no others
+    KEPT_MAX = 63  # bytes of an inline string; a longer one gets its own block
+    SMALL_KEPT_MAX = 250  # the limit in a small array, which has only inline strings
     ITEM_BYTES_MAX = 256
     DIGITS_MAX = 20
 
-    # What an item begins with that is not plain text
-    FAR = 0xFD  # the address of a text
-    NUMBER = 0xFE  # an integer, the lowest byte first
-    TEXT = 0xFF  # a text that begins like one of these
+    # The first byte of an item that is not plain text
+    FAR = 0xFD  # a pointer to the text
+    NUMBER = 0xFE  # a little-endian integer
+    TEXT = 0xFF  # escapes a text that starts with one of these bytes
 
 
-cdef const char* NO_CELLS  # HEAD_BYTES for none
+cdef const char* NO_CELLS  # empty cells: just a header of HEAD_BYTES
 
 
 cdef struct Cells:
-    size_t bytes  # of all
-    size_t width  # of a place; 0: they go on by one from `first`
+    size_t bytes  # total size
+    size_t width  # bytes per position; 0: positions are consecutive from `first`
     uint64_t first
     const char* places
     Run run
 
 
-cdef struct Words:  # strings of a request, for places that go on by one
+cdef struct Words:  # request arguments to be stored at consecutive positions
     const char** texts
     const size_t* sizes
     size_t count
@@ -80,7 +80,7 @@ cdef inline uint64_t place_at(const Cells* cells, size_t nth) noexcept nogil:
 
 
 cdef inline size_t cells_before(const Cells* cells, uint64_t place) noexcept nogil:
-    """How many strings stand before a place."""
+    """The number of strings before position `place`."""
     cdef size_t low = 0, high = cells.run.count, middle
     if not cells.width:
         return 0 if place <= cells.first else min(place - cells.first, high)
@@ -94,7 +94,7 @@ cdef inline size_t cells_before(const Cells* cells, uint64_t place) noexcept nog
 
 
 cdef inline bint is_plain(const Item* item) noexcept nogil:
-    """Whether the string is the item's text."""
+    """Whether the item's text is the string itself and needs no decoding."""
     return not item.size or <unsigned char> item.text[0] < FAR
 
 
@@ -103,14 +103,14 @@ cdef inline bint is_number(const Item* item) noexcept nogil:
 
 
 cdef inline int64_t number_of(const Item* item) noexcept nogil:
-    """Of a number. At least eight bytes stand before its end, the head's among them."""
+    """Decodes a NUMBER item. With the header, there are always at least eight bytes before its end."""
     cdef int64_t number
     memcpy(&number, item.text + item.size - 8, 8)
     return number >> (64 - 8 * (item.size - 1))
 
 
 cdef inline void read_cell(Item* item, char* digits) noexcept nogil:
-    """Makes the string itself of an item; `digits` has room for those of a number."""
+    """Decodes an item into its string. `digits` is a buffer for the digits of a number."""
     cdef const char* far
     cdef int64_t number
     if is_plain(item):

@@ -1,14 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Strings with their places: a small array, a sparse slice of a big one, a page of a dense one.
+"""Cells store strings with their positions: a small array, a sparse slice of a big one, or a dense page.
 
-    head        bytes of all, count with the code of the places' width, the first place where they go on by one: 2 bytes each
-    places      in order, each as wide as the last one needs; none where they go on by one
+    head        2 bytes each: total size, count with the width code, first position (if consecutive)
+    places      the positions in order, each as wide as the last one needs; omitted if consecutive
     sizes       a byte each
-    texts       one behind the other
+    texts       back to back
 
-So an element of a row without gaps takes one byte more than its text, and is found as fast as in a list (lists/runs.pyx). An integer
-that is shorter so is stored as a number. A long string stands in a block of its own, so that nobody copies it with its neighbours; a
-small array, which is copied as a whole, has none of these.
+Without gaps, an element takes one byte more than its text, and lookup is as fast as in a list
+(lists/runs.pyx). An integer is stored in binary if that is shorter. A long string gets its own block, so that
+it is not copied along with its neighbours. A small array is copied as a whole and has no such blocks.
 """
 
 from node.engine.lists.runs cimport read_text, text_at, write_text
@@ -21,7 +21,7 @@ cdef extern from *:
 
 
 cdef enum:
-    SHORT_NUMBER = 3  # digits; none with fewer is shorter as a number
+    SHORT_NUMBER = 3  # digits; with fewer, the binary form is never shorter
     FAR_ITEM_BYTES = 9
     FAR_HEAD_BYTES = 8
 
@@ -32,13 +32,13 @@ NO_CELLS = b"\6\0\0\0\0\0"
 
 
 cdef inline size_t _number_bytes(int64_t number) noexcept nogil:
-    """How many bytes hold it with its sign."""
+    """The bytes needed for `number`, including its sign."""
     cdef uint64_t magnitude = <uint64_t> (number ^ number >> 63)
     return (72 - leading_zeros(magnitude | 1) - (not magnitude)) >> 3
 
 
 cdef inline void _make_item(Item* item, char* memory, const char* text, size_t size, size_t kept_max) noexcept nogil:
-    """What stands for a string: its text, or what is written to `memory`, which has room for ITEM_BYTES_MAX."""
+    """Encodes a string. The item points to the text itself or into `memory`, which holds ITEM_BYTES_MAX."""
     cdef int64_t number
     cdef size_t width
     cdef char* far
@@ -63,7 +63,7 @@ cdef inline void _make_item(Item* item, char* memory, const char* text, size_t s
 
 
 cdef inline char* _far_text(const Item* item) noexcept nogil:
-    """The block with the text, NULL when the item has its text."""
+    """The separate block that holds the item's text; NULL if the item is inline."""
     cdef char* far = NULL
     if item.size == FAR_ITEM_BYTES and <unsigned char> item.text[0] == FAR:
         memcpy(&far, item.text + 1, 8)
@@ -77,12 +77,12 @@ cdef inline size_t _block_size(const char* far) noexcept nogil:
 
 
 cdef void read_nth(const Cells* cells, size_t nth, Item* item) noexcept nogil:
-    """The item of a string, which is there."""
+    """Reads the item of the `nth` string, which must exist."""
     read_text(cells.run.sizes[nth], text_at(&cells.run, nth), item)
 
 
 cdef void free_far(const Cells* cells, size_t start, size_t stop) noexcept nogil:
-    """Frees what strings from `start` to before `stop` have elsewhere."""
+    """Frees the separate blocks of the strings from `start` up to, but not including, `stop`."""
     cdef const char* at = text_at(&cells.run, start)
     cdef char* far
     cdef Item item
@@ -95,7 +95,7 @@ cdef void free_far(const Cells* cells, size_t start, size_t stop) noexcept nogil
 
 
 cdef void copy_far(const char* start) noexcept nogil:
-    """Gives copied cells texts of their own in place of those that they share."""
+    """Duplicates the separate blocks of copied cells, which still share them with the original."""
     cdef Cells cells = cells_at(start)
     cdef const char* at = cells.run.start
     cdef char* far
@@ -112,7 +112,7 @@ cdef void copy_far(const char* start) noexcept nogil:
 
 
 cdef size_t far_bytes(const Cells* cells) noexcept nogil:
-    """The memory of texts that stand elsewhere."""
+    """The memory used by the separate blocks of long strings."""
     cdef const char* at = cells.run.start
     cdef char* far
     cdef size_t nth, total = 0
@@ -129,7 +129,7 @@ cdef size_t far_bytes(const Cells* cells) noexcept nogil:
 
 
 cdef void begin_cells(Draft* draft, char* memory, size_t count, uint64_t first, uint64_t last) noexcept nogil:
-    """Begins to write so many strings, whose first and last places are these; all are to be added in order."""
+    """Starts writing `count` strings at positions `first` to `last`. The caller must add all, in order."""
     cdef uint16_t code = 0, start = 0
     if last - first + 1 == count and first <= 0xFFFF:
         start = <uint16_t> first
@@ -158,7 +158,7 @@ cdef inline void _put_place(Draft* draft, uint64_t place) noexcept nogil:
 
 
 cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop, int64_t moved) noexcept nogil:
-    """Adds strings of others from `start` to before `stop`, each `moved` places on."""
+    """Copies the strings from `start` to before `stop` from `cells`, shifting their positions by `moved`."""
     cdef const char* text
     cdef const char* end
     cdef size_t nth
@@ -184,7 +184,7 @@ cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop,
 
 
 cdef void add_words(Draft* draft, uint64_t place, const Words* words, size_t kept_max) noexcept nogil:
-    """Adds strings of a request from a place on; those longer than `kept_max` get blocks of their own."""
+    """Adds arguments from position `place` on. Those longer than `kept_max` get their own blocks."""
     cdef char[ITEM_BYTES_MAX] memory
     cdef size_t nth
     cdef Item item
@@ -196,7 +196,7 @@ cdef void add_words(Draft* draft, uint64_t place, const Words* words, size_t kep
 
 
 cdef size_t end_cells(Draft* draft) noexcept nogil:
-    """All strings are added; returns how many bytes they take."""
+    """Finishes the draft after all strings were added; returns its size in bytes."""
     cdef uint16_t bytes = <uint16_t> (draft.to - draft.start)
     memcpy(draft.start, &bytes, 2)
     return bytes
@@ -205,9 +205,9 @@ cdef size_t end_cells(Draft* draft) noexcept nogil:
 cdef size_t splice_cells(
     const Cells* cells, uint64_t low, uint64_t high, const Words* words, size_t kept_max, char* to
 ) noexcept nogil:
-    """Writes cells that have, from the place `low` to `high`, nothing but these words, one for each place, or none at all.
+    """Copies `cells` to `to`, replacing positions `low` to `high` with `words`.
 
-    Returns how many bytes they take; 0 when no string is left.
+    `words` has one string per position, or is empty. Returns the size in bytes; 0 if no string is left.
     """
     cdef size_t start = cells_before(cells, low), stop = cells_before(cells, high + 1)
     cdef size_t count = start + words.count + cells.run.count - stop
@@ -228,7 +228,7 @@ cdef size_t splice_cells(
 
 
 cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* word, size_t kept_max) noexcept nogil:
-    """Puts a word in place of a string that takes as much room; False when it takes another one."""
+    """Overwrites the `nth` string in place; False unless old and new are inline and of equal encoded size."""
     cdef char[ITEM_BYTES_MAX] memory
     cdef Item old, item
     read_nth(cells, nth, &old)

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands that set, read and remove elements of arrays, and tell how arrays are stored.
+"""Commands that set, read and remove array elements, and report an array's size.
 
 Source: the pages of these commands; redis-server 8.8 for the order of checks.
 """
@@ -158,7 +158,7 @@ cdef int arcount(Request request) noexcept nogil:
 
 
 cdef int _remove(Request request, int step, const char* event) noexcept nogil:
-    """Removes what stands at each `step` words: an index, or between two."""
+    """Removes the elements that the arguments name: single indices if `step` is 1, ranges if it is 2."""
     cdef Key key
     cdef uint64_t low, high, removed = 0
     cdef int at, found
@@ -193,7 +193,7 @@ cdef int ardelrange(Request request) noexcept nogil:
     return _remove(request, 2, b"ardelrange")
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_ARRAYS = {"group": "array", "since": "8.8.0", "categories": ["array"]}

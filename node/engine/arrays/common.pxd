@@ -1,4 +1,4 @@
-"""What the commands of arrays share: see common.pyx."""
+"""Helpers shared by the array commands: see common.pyx."""
 
 from libc.stdint cimport uint64_t
 
@@ -6,7 +6,7 @@ from node.engine.lists.runs cimport Item
 from node.engine.request cimport Key, Request
 
 cdef enum:
-    POSITIONS_MAX = 1000000  # that one reply has, gaps included
+    POSITIONS_MAX = 1000000  # per reply, gaps included
 
 cdef int read_array(Request request, Key* key, int word) noexcept nogil
 cdef int find_array(Request request, Key* key, int word) noexcept nogil

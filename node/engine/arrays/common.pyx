@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of arrays share: the array at a key, indices in requests and replies, elements in replies."""
+"""Helpers shared by the array commands: key lookup, parsing indices, replying with indices and elements."""
 
 from libc.stdint cimport UINT64_MAX, int64_t
 from libc.string cimport memcmp, memcpy
@@ -16,19 +16,19 @@ from node.engine.streams.ids cimport write_unsigned
 
 
 cdef int read_array(Request request, Key* key, int word) noexcept nogil:
-    """The array whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type."""
+    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED if it is not an array."""
     request.read(key, word)
     return of_type(request, key, is_array)
 
 
 cdef int find_array(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_array`, but for writing: counts neither a hit nor a miss."""
     request.find(key, word)
     return of_type(request, key, is_array)
 
 
 cdef int make_array(Request request, Key* key, int word) noexcept nogil:
-    """The same, and where there is none, stores one without elements, which are to come at once."""
+    """Like `find_array`, but creates an empty array if the key is missing. The caller must then fill it."""
     cdef int found = find_array(request, key, word)
     if found == MISSING:
         request.put(key, SMALL_ARRAY, NO_CELLS, HEAD_BYTES)
@@ -39,7 +39,7 @@ cdef int make_array(Request request, Key* key, int word) noexcept nogil:
 
 
 cdef bint parse_index(Request request, int word, uint64_t* index) noexcept nogil:
-    """Any number of 64 bits, as C's `strtoull` reads it: with blanks and a sign before it, and up to a zero byte."""
+    """Parses a 64-bit number like C's `strtoull`: allows leading blanks and a sign, stops at a zero byte."""
     cdef const char* text = request.words[word]
     cdef const char* end = text + request.sizes[word]
     cdef int64_t number
@@ -68,7 +68,7 @@ cdef bint parse_index(Request request, int word, uint64_t* index) noexcept nogil
 
 
 cdef bint read_index(Request request, int word, uint64_t* index) noexcept nogil:
-    """The index of an element; False when the request is refused for it."""
+    """Parses an element index; refuses the request and returns False if it is invalid."""
     if parse_index(request, word, index) and index[0] != UINT64_MAX:
         return True
     request.refuse(b"ERR invalid array index")
@@ -76,7 +76,7 @@ cdef bint read_index(Request request, int word, uint64_t* index) noexcept nogil:
 
 
 cdef bint read_limit(Request request, int word, uint64_t* limit) noexcept nogil:
-    """How many elements are asked for; False when the request is refused for it."""
+    """Parses the value of LIMIT; refuses the request and returns False if it is invalid."""
     cdef int64_t number
     if not request.integer(word, &number):
         return False
@@ -88,7 +88,7 @@ cdef bint read_limit(Request request, int word, uint64_t* limit) noexcept nogil:
 
 
 cdef int reply_index(Request request, uint64_t index) noexcept nogil:
-    """What is too great for an integer is a big number, for clients of RESP2 a string."""
+    """Replies with an index. One too large for an integer is sent as a big number (a string in RESP2)."""
     cdef char[DIGITS_MAX] digits
     cdef int size
     if <int64_t> index >= 0:
@@ -105,7 +105,7 @@ cdef int reply_index(Request request, uint64_t index) noexcept nogil:
 
 
 cdef int reply_element(Request request, const Item* item) noexcept nogil:
-    """The string that an item stands for."""
+    """Decodes an item and replies with its string."""
     cdef char[DIGITS_MAX] digits
     cdef Item text = item[0]
     if is_plain(item):
@@ -117,7 +117,7 @@ cdef int reply_element(Request request, const Item* item) noexcept nogil:
 
 
 cdef bint is_decimal(const Item* text) noexcept nogil:
-    """Whether there are only digits behind a sign, and one point."""
+    """Whether the text consists of an optional minus sign, digits and exactly one point."""
     cdef size_t at, points = 0
     for at in range(text.size != 0 and text.text[0] == c"-", text.size):
         if text.text[at] == c".":
@@ -128,7 +128,7 @@ cdef bint is_decimal(const Item* text) noexcept nogil:
 
 
 cdef bint is_kept_as_double(const Item* text, double* value) noexcept nogil:
-    """Whether Redis keeps a decimal as a double, in which two bits are free: if it is written just as that is."""
+    """Whether Redis stores this decimal as a double: its two low bits are 0 and it prints back the same."""
     cdef char[DOUBLE_BYTES_MAX + 2] shown
     cdef uint64_t bits
     cdef size_t size
@@ -142,7 +142,7 @@ cdef bint is_kept_as_double(const Item* text, double* value) noexcept nogil:
 
 
 cdef size_t write_decimal(char* text, double value) noexcept nogil:
-    """As Redis shows one that it has kept so: a whole number has a point, too."""
+    """Formats a stored double as Redis does: a whole number gets ".0"."""
     cdef size_t size = write_double(text, value)
     if is_whole(value):
         memcpy(text + size, b".0", 2)
@@ -151,8 +151,9 @@ cdef size_t write_decimal(char* text, double value) noexcept nogil:
 
 
 cdef void reply_positions(Request request, const char* record, uint64_t start, uint64_t stop) noexcept nogil:
-    """What stands at each index from one to another, back where the first is the greater one; null in gaps, and all without a
-    record.
+    """Replies with the element at each index from `start` to `stop`, backwards if `start` is greater.
+
+    Gaps are null. If `record` is NULL, all positions are null.
     """
     cdef uint64_t index, at = start
     cdef Walk walk

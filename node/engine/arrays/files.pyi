@@ -1,1 +1,1 @@
-"""Arrays in RDB files; whoever imports it can read them."""
+"""Arrays in RDB files. Importing this module registers the loader."""

@@ -2,9 +2,9 @@
 """Arrays in RDB files, as Redis 8.8 writes them.
 
     count       of elements
-    cursor      1 and the index where the last one was inserted, or 0
-    elements    in order, each an index, a code and the string: NUMBER and DECIMAL are 8 bytes, the lowest first; the others are
-                strings, which Redis keeps elsewhere (LONG_TEXT) or where the element is (SHORT_TEXT)
+    cursor      1 followed by the index of the last insert, or 0
+    elements    in order, each an index, a code and a value. NUMBER and DECIMAL are 8 bytes, little-endian.
+                The others are strings, which Redis stores separately (LONG_TEXT) or inline (SHORT_TEXT)
 
 Source: payloads that redis-server 8.8 dumped.
 """
@@ -93,7 +93,7 @@ cdef bint _read_head(Input* data, uint64_t* count, uint64_t* cursor) noexcept no
 
 
 cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
-    """Whether all elements are there, and make sense as far as one sees without reading them."""
+    """Whether all elements have arrived and look valid, as far as can be checked without decoding them."""
     cdef uint64_t index, code = 0
     cdef bint is_fine = True
     while is_fine and count:

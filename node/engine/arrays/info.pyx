@@ -1,8 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """ARINFO: how an array is stored.
 
-Slices, and whether they are dense, are told as they are. What Redis has besides, a directory of slices that grows by powers of two,
-and room in slices, is told as it has that for an array of the same slices to which elements were added one after the other.
+The slices, and whether they are dense, are reported as they really are. Redis also reports a slice directory
+that grows by powers of two, and the capacity of slices. These figures are computed as Redis would have them
+for an array with the same slices, filled one element at a time.
 
 Source: the page of ARINFO; redis-server 8.8 for what it counts.
 """
@@ -26,17 +27,17 @@ from node.engine.arrays.commands import OF_ARRAYS, READS
 from node.registry.spec import READONLY, compiled
 
 cdef enum:
-    BLOCK_BITS = 11  # slices of a block of Redis's directory, as a power of two
+    BLOCK_BITS = 11  # log2 of the slices per block of Redis's directory
     DENSE_ROOM_MIN = 8
     SPARSE_ROOM_MIN = 4
     FIRST_BLOCKS = 4
 
 
 cdef struct Shape:
-    uint64_t places  # of a slice
+    uint64_t places  # positions per slice
     uint64_t dense, sparse  # slices
-    uint64_t dense_room, dense_count, sparse_room  # of all such slices
-    uint64_t blocks, last  # the latter: the last slice
+    uint64_t dense_room, dense_count, sparse_room  # totals over all dense or all sparse slices
+    uint64_t blocks, last  # `last`: the number of the last slice
 
 
 cdef uint64_t _doubled(uint64_t room, uint64_t needed) noexcept nogil:
@@ -46,7 +47,7 @@ cdef uint64_t _doubled(uint64_t room, uint64_t needed) noexcept nogil:
 
 
 cdef void _add_slice(Shape* shape, const Limits* limits, uint64_t number, uint64_t count, uint64_t span, bint is_dense) noexcept nogil:
-    """Counts a slice with so many elements, which stand on `span` places."""
+    """Counts a slice whose `count` elements are spread over `span` positions."""
     if not shape.blocks or number >> BLOCK_BITS != shape.last >> BLOCK_BITS:
         shape.blocks += 1
     shape.last = number
@@ -60,7 +61,7 @@ cdef void _add_slice(Shape* shape, const Limits* limits, uint64_t number, uint64
 
 
 cdef uint64_t _span(const Slice* slice) noexcept nogil:
-    """From the first to the last element of a dense slice."""
+    """The number of positions from the first to the last element of a dense slice."""
     cdef char** pages = <char**> slice.memory
     cdef Cells first = cells_at(pages[0]), last = cells_at(pages[slice.pages - 1])
     return (<uint64_t> (slice.pages - 1) << PAGE_BITS) + place_at(&last, last.run.count - 1) - place_at(&first, 0) + 1
@@ -80,7 +81,7 @@ cdef void _look_at_big(Shape* shape, const Limits* limits, const BigArray* big) 
 
 
 cdef void _look_at_small(Shape* shape, const Limits* limits, const char* record) noexcept nogil:
-    """A small array has no slices yet; those are told that it would have."""
+    """Counts the slices that a small array would have if it were big."""
     cdef uint64_t index, first = 0, last = 0, count = 0
     cdef Walk walk
     cdef Item item

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Arrays for Python code, which reads them to write files and to tell of them, and makes them from files."""
+"""Arrays for Python code, which reads them to write files and reports, and builds them from files."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
@@ -26,7 +26,7 @@ cdef class Array(Held):
 
     @classmethod
     def from_items(cls, items, limits, cursor=None):
-        """An array of pairs, an index with a string each; `cursor`: where the last one was inserted."""
+        """Builds an array from (index, string) pairs. `cursor` is the index of the last insert."""
         cdef Array made = Array()
         made.record = new_record(NULL, 0, SMALL_ARRAY, NO_CELLS, HEAD_BYTES, 0, NULL)
         for index, text in items:
@@ -35,7 +35,7 @@ cdef class Array(Held):
         return made
 
     cdef Key _key(self, uint64_t* entry):
-        """The array as a handler has it, whose record stands at `entry`."""
+        """Wraps the array in a `Key`, as handlers use it. `entry` serves as its table entry."""
         cdef Key key
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
@@ -64,7 +64,7 @@ cdef class Array(Held):
 
     @property
     def cursor(self):
-        """Where the last string was inserted; None: nowhere yet."""
+        """The index of the last insert; None if there was none."""
         cdef uint64_t cursor = array_cursor(self.record)
         return None if cursor == NO_INDEX else cursor
 
@@ -76,7 +76,7 @@ cdef class Array(Held):
         self.record = key.record
 
     def __iter__(self):
-        """Each index with its string, in order; the array must not change meanwhile."""
+        """Yields (index, string) pairs in order. The array must not change meanwhile."""
         found = self.items(0, STEP_ELEMENTS)
         while found:
             yield from found
@@ -84,7 +84,7 @@ cdef class Array(Held):
             found = self.items(last[0] + 1, STEP_ELEMENTS)
 
     def items(self, uint64_t start, size_t count):
-        """The same of the first `count` at an index or behind it."""
+        """The first `count` (index, string) pairs at or after index `start`."""
         cdef char[DIGITS_MAX] digits
         cdef list found = []
         cdef uint64_t index

@@ -1,12 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands that insert behind what was inserted last, be it in a ring, and tell what that was.
+"""Commands that insert after the last insert, also in a ring, and read the latest elements.
 
-An array remembers where the last string was inserted, its cursor. ARSEEK moves it; setting elements does not.
+An array remembers the index of its last insert, the cursor. ARSEEK moves it; setting elements does not.
 
-A ring has no size of its own: it is as long as the array. Who asks for another size gets the last elements in order, from index 0
-on, back to the first gap.
+A ring does not store its size: it is as long as the array. Resizing keeps the latest elements, going back no
+further than the first gap, and stores them in order from index 0.
 
-Source: the pages of these commands; redis-server 8.8 for the edges.
+Source: the pages of these commands; redis-server 8.8 for edge cases.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -26,7 +26,7 @@ from node.engine.arrays.commands import OF_ARRAYS, READS, UPDATES
 from node.registry.spec import DENYOOM, FAST, READONLY, WRITE, compiled
 
 cdef enum:
-    LAST_CURSOR = -2  # as an unsigned number; there is no index behind it
+    LAST_CURSOR = -2  # as an unsigned number, the highest valid index
 
 
 cdef int arinsert(Request request) noexcept nogil:
@@ -36,8 +36,8 @@ cdef int arinsert(Request request) noexcept nogil:
     if make_array(request, &key, 1) == REFUSED:
         return 0
     words.texts, words.sizes, words.count = request.words + 2, request.sizes + 2, request.count - 2
-    next_index = array_cursor(key.record) + 1  # 0 behind none
-    if words.count > NO_INDEX - next_index:  # of an array that was there
+    next_index = array_cursor(key.record) + 1  # NO_INDEX wraps to 0
+    if words.count > NO_INDEX - next_index:  # only possible if the array already existed
         return request.refuse(b"ERR insert index overflow")
     set_elements(&key, &request.db.small, next_index, &words, next_index + words.count - 1)
     request.changed(&key, c"a", b"arinsert")
@@ -73,7 +73,7 @@ cdef int arseek(Request request) noexcept nogil:
 
 
 cdef void _resize_ring(Request request, Key* key, uint64_t size) noexcept nogil:
-    """Puts the last elements, as many as are wanted, in order from 0 on when a ring gets another size."""
+    """If the ring's size changes, keeps up to `size` of its latest elements, in order from index 0."""
     cdef uint64_t length = array_length(key.record), cursor = array_cursor(key.record), kept = 0, at, nth
     cdef char[DIGITS_MAX] digits
     cdef BigArray* ring

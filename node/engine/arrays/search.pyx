@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""ARGREP: elements that meet one of some conditions, or all.
+"""ARGREP: finds the elements that meet any or all of the given conditions.
 
 Source: the page of ARGREP; redis-server 8.8 for the order of checks.
 """
@@ -30,7 +30,7 @@ cdef extern from "<string.h>" nogil:
 cdef enum:
     CONDITIONS_MAX = 250
 
-    # What a condition asks of an element
+    # Kinds of conditions
     EQUALS = 1
     CONTAINS = 2
     IS_LIKE = 3
@@ -39,21 +39,21 @@ cdef enum:
 
 cdef struct Condition:
     int kind
-    Item wanted  # a text or a pattern; without its case where that does not matter
+    Item wanted  # a text or a pattern; texts are lower-cased for NOCASE
     Regex regex
 
 
 cdef struct Search:
     Condition* conditions
-    int count, regexes  # the latter: how many regular expressions are open
+    int count, regexes  # `regexes`: how many leading conditions may hold an open regex
     bint wants_all, replies_values, nocase
     uint64_t limit
-    Buffer wanted  # all texts without their case
-    Buffer text  # of an element, likewise
+    Buffer wanted  # lower-cased copies of the conditions' texts
+    Buffer text  # a lower-cased copy of the current element
 
 
 cdef inline void _put_lower(Buffer* to, const Item* item) noexcept nogil:
-    """Adds a text with small letters."""
+    """Appends the item's text in lower case."""
     cdef char* out = reserve(to, item.size)
     cdef size_t at
     for at in range(item.size):
@@ -61,11 +61,11 @@ cdef inline void _put_lower(Buffer* to, const Item* item) noexcept nogil:
     to.size += item.size
 
 
-# What is asked for
+# Parsing the request
 
 
 cdef int _kind(Request request, int word) noexcept nogil:
-    """0 for a word that begins no condition."""
+    """The kind of condition that argument `word` starts; 0 if it starts none."""
     if request.is_word(word, b"exact"):
         return EQUALS
     if request.is_word(word, b"match"):
@@ -87,7 +87,7 @@ cdef int _add_condition(Request request, Search* search, int kind, int word) noe
 
 
 cdef void _read_options(Request request, Search* search) noexcept nogil:
-    """Conditions and options, in any order; the request may be refused."""
+    """Parses conditions and options, in any order. May refuse the request."""
     cdef int word = 4, kind
     while word < request.count and not request.refusal.size:
         kind = _kind(request, word)
@@ -113,7 +113,7 @@ cdef void _read_options(Request request, Search* search) noexcept nogil:
 
 
 cdef void _prepare(Request request, Search* search) noexcept nogil:
-    """Makes regular expressions, and takes the case from texts that are wanted without it; the request may be refused."""
+    """Compiles the regular expressions, and lower-cases the texts for NOCASE. May refuse the request."""
     cdef Condition* condition
     cdef const char* error
     cdef size_t size = 0
@@ -184,7 +184,7 @@ cdef bint _is_found(Search* search, Item text) noexcept nogil:
 
 
 cdef bint _read_bound(Request request, int word, uint64_t* index, bint* is_end) noexcept nogil:
-    """An index, or `-` and `+` for the first and the last; False when the request is refused for it."""
+    """Parses an index, or `-` or `+` for the first or last one; False if the request is refused."""
     is_end[0] = request.is_word(word, b"+")
     index[0] = 0
     return is_end[0] or request.is_word(word, b"-") or read_index(request, word, index)

@@ -13,39 +13,39 @@ from node.engine.streams.order cimport Order
 from node.engine.values cimport Type, Value
 
 cdef enum:
-    SMALL_ARRAY = OTHER  # kind and type of a record that has a small one
-    SMALL_ROOM = 4096  # what a small one takes at most, with wide places
-    PAGE_BITS = 6  # places of a page, as a power of two
+    SMALL_ARRAY = OTHER  # kind and type of a record that holds a small array
+    SMALL_ROOM = 4096  # maximum bytes of a small array, with wide positions
+    PAGE_BITS = 6  # log2 of the positions per page
 
 
 cdef extern from *:
     """
     #define SHOAL_NO_INDEX (~(uint64_t) 0)
     """
-    const uint64_t NO_INDEX "SHOAL_NO_INDEX"  # that no element can have; a cursor when nothing was inserted yet
+    const uint64_t NO_INDEX "SHOAL_NO_INDEX"  # not a valid index; the cursor before the first insert
 
 
 cdef struct Slice:  # an entry of `Order`
     StreamId number
-    char* memory  # its cells; of a dense slice the addresses of its pages' cells, NULL for an empty one
+    char* memory  # sparse: the cells; dense: pointers to each page's cells, NULL for an empty page
     uint32_t count  # of elements
-    uint16_t first, pages  # the first page, and how many from there on; 0: the slice is sparse
+    uint16_t first, pages  # the first page and the number of pages; 0 pages: the slice is sparse
 
 
 cdef struct BigArray:
     Value head
     uint64_t count  # of elements
-    uint64_t cursor  # where the last one was inserted
-    int bits  # places of a slice, as a power of two
+    uint64_t cursor  # index of the last insert
+    int bits  # log2 of the positions per slice
     Order slices
 
 
-cdef struct Walk:  # goes over elements between two indices, in order or back
+cdef struct Walk:  # iterates over the elements between two indices, forwards or backwards
     const BigArray* big
     const char* small  # the cells of a small array, else NULL
-    uint64_t low, high  # what is yet to be looked at
+    uint64_t low, high  # the range still to be visited
     bint is_back, is_over
-    Cells cells  # at hand, whose places begin at `base`
+    Cells cells  # the current cells; their positions are relative to `base`
     uint64_t base
     size_t nth, left
     const char* at
@@ -63,12 +63,12 @@ cdef inline BigArray* big_array(const char* record) noexcept nogil:
 
 
 cdef inline uint64_t array_count(const char* record) noexcept nogil:
-    """How many elements it has."""
+    """The number of elements."""
     return big_array(record).count if is_big(record) else cells_at(value_of(record)).run.count
 
 
 cdef inline bint next_element(Walk* walk, uint64_t* index, Item* item) noexcept nogil:
-    """The element at the walk, which moves on; False at the end. What stands for its string is told by cells.pxd."""
+    """Reads the next element and advances; False at the end. `item` is still encoded: see cells.pxd."""
     if not walk.left and not next_cells(walk):
         return False
     walk.left -= 1

@@ -1,13 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Arrays: strings at indices up to 2^64 - 2, between which there may be gaps of any length.
+"""Arrays: strings at indices up to 2^64 - 2, with gaps of any length.
 
-A small one is in its record: its cells (cells.pyx), and behind them where the last string was inserted, in as many bytes as that
-needs.
+A small array is inline in its record: its cells (cells.pyx), then the cursor (the index of the last insert)
+in as few bytes as it needs.
 
-A big one has slices of `array-slice-size` places, in order. A slice with up to `array-sparse-kmax` elements is sparse: cells with
-the places of these. One with more is dense: a page for each 64 places, from the first that has an element to the last. When all
-but `array-sparse-kmin` are gone it is sparse again. So an element is found at once where many stand together, one that stands
-alone takes no more than its slice's entry, and nothing depends on how great an index is.
+A big array is an ordered set of slices, each covering `array-slice-size` positions. A slice with up to
+`array-sparse-kmax` elements is sparse: one block of cells with their positions. A slice with more is dense:
+one page per 64 positions, from its first non-empty page to its last. It becomes sparse again when only
+`array-sparse-kmin` elements are left. So lookup is direct where elements are close together, an isolated
+element costs no more than its slice's entry, and no cost depends on the magnitude of an index.
 
 Source: the pages of the array commands; redis.conf of Redis 8.8 for the directives.
 """
@@ -35,9 +36,9 @@ cdef enum:
     CURSOR_BYTES_MAX = 8
     SMALL_ELEMENTS_MAX = 128
     SMALL_BYTES_MAX = 1024
-    CLOSED_ELEMENTS = 1000  # that are freed at a time, and the rest of their slice
-    ROOM_STEP = 64  # bytes of a block for cells; shorter ones are exact
-    CHUNK_BITS = 8  # slices of a full chunk of an order, as a power of two
+    CLOSED_ELEMENTS = 1000  # elements freed per step, rounded up to whole slices
+    ROOM_STEP = 64  # blocks for cells are multiples of this many bytes; smaller ones have their exact size
+    CHUNK_BITS = 8  # log2 of the slices in a full chunk of an `Order`
 
 
 # Small arrays
@@ -53,7 +54,7 @@ cdef inline size_t _write_cursor(char* to, uint64_t cursor) noexcept nogil:
 
 
 cdef uint64_t array_cursor(const char* record) noexcept nogil:
-    """Where the last string was inserted, NO_INDEX when none was."""
+    """The index of the last insert; NO_INDEX if there was none."""
     cdef uint64_t cursor = 0
     cdef size_t cells, size
     if is_big(record):
@@ -67,19 +68,19 @@ cdef uint64_t array_cursor(const char* record) noexcept nogil:
 
 
 cdef void _store(Key* key, int kind, const void* value, size_t size) noexcept nogil:
-    """The key's array gets another form."""
+    """Replaces the key's value with a new representation of the array."""
     cdef char* record = changed_record(key.record, kind, <const char*> value, size)
     replace(key.entry, record)
     key.record = record
 
 
 cdef void _store_small(Key* key, char* value, size_t size, uint64_t cursor) noexcept nogil:
-    """The key's array becomes these cells, behind which there is room for the cursor; without any it is empty."""
+    """Stores the cells in `value` as the key's array (size 0: empty). `value` needs space for the cursor."""
     _store(key, SMALL_ARRAY, value, _end_small(value, size, cursor))
 
 
 cdef inline size_t _end_small(char* value, size_t size, uint64_t cursor) noexcept nogil:
-    """Puts the cursor behind cells, of which there may be none; returns how many bytes a small array takes."""
+    """Appends the cursor to the cells (size 0: empty); returns the small array's size in bytes."""
     if not size:
         size = HEAD_BYTES
         memcpy(value, NO_CELLS, HEAD_BYTES)
@@ -87,7 +88,7 @@ cdef inline size_t _end_small(char* value, size_t size, uint64_t cursor) noexcep
 
 
 cdef bint _set_small(Key* key, uint64_t index, const Words* words, uint64_t cursor) noexcept nogil:
-    """`set_elements` of a small array; False when it must be big for that."""
+    """`set_elements` for a small array; False if the array must become big first."""
     cdef char[SMALL_ROOM] value
     cdef Cells cells = cells_at(value_of(key.record))
     cdef size_t nth, size = cells.bytes
@@ -125,7 +126,7 @@ cdef void _make_big(Key* key, const Limits* limits) noexcept nogil:
 
 
 cdef void store_array(Key* key, BigArray* big) noexcept nogil:
-    """The key's array becomes a big one, which is the key's from then on, in the form that it needs."""
+    """Stores `big` as the key's array and takes ownership of it. Converts it to a small array if it fits."""
     cdef char[SMALL_ROOM] value
     cdef size_t size = small_value(big, 1, value)
     if size:
@@ -136,8 +137,9 @@ cdef void store_array(Key* key, BigArray* big) noexcept nogil:
 
 
 cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil:
-    """Writes an array as it may stand in its record, if it takes no more than one `part`th of the room there: returns its bytes, 0:
-    it takes more.
+    """Writes `big` to `to` as a small array and returns its size in bytes.
+
+    Returns 0 if the array exceeds 1/`part` of the limits for small arrays.
     """
     cdef char[DIGITS_MAX] digits
     cdef uint64_t index = 0, first = 0, count = 0
@@ -176,7 +178,7 @@ cdef inline Cells _cells_in(const char* memory) noexcept nogil:
 
 
 cdef inline size_t _room_for(size_t bytes) noexcept nogil:
-    """The memory for such cells: in wide steps, so that few changes need another block."""
+    """The capacity for cells of this size, rounded up so that few changes need a new block."""
     return bytes if bytes <= ROOM_STEP else (bytes + ROOM_STEP - 1) & ~<size_t> (ROOM_STEP - 1)
 
 
@@ -185,7 +187,7 @@ cdef inline void _give_cells(char* memory) noexcept nogil:
 
 
 cdef void _put_cells(char** memory, const char* cells, size_t size) noexcept nogil:
-    """Stores other cells, of so many bytes, in place of those that are there; 0: none."""
+    """Replaces the cells at `memory` with `size` bytes of new cells; size 0 frees them."""
     cdef size_t old = 0 if memory[0] == NULL else cells_at(memory[0]).bytes
     if block_bytes(_room_for(old)) != block_bytes(_room_for(size)):
         if old:
@@ -195,7 +197,7 @@ cdef void _put_cells(char** memory, const char* cells, size_t size) noexcept nog
 
 
 cdef size_t _set_cells(char** memory, uint64_t place, const Words* words) noexcept nogil:
-    """Puts words into cells from a place on; returns how many places had none."""
+    """Stores `words` in the cells from position `place` on; returns how many positions were empty."""
     cdef char[CELLS_BYTES_MAX] changed
     cdef Cells cells = _cells_in(memory[0])
     cdef size_t start = cells_before(&cells, place), stop = cells_before(&cells, place + words.count)
@@ -207,7 +209,7 @@ cdef size_t _set_cells(char** memory, uint64_t place, const Words* words) noexce
 
 
 cdef size_t _cut_cells(char** memory, uint64_t low, uint64_t high) noexcept nogil:
-    """Removes the strings between two places; returns how many."""
+    """Removes the strings between two positions; returns how many."""
     cdef char[CELLS_BYTES_MAX] changed
     cdef Cells cells = _cells_in(memory[0])
     cdef size_t start = cells_before(&cells, low), stop = cells_before(&cells, high + 1)
@@ -228,7 +230,7 @@ cdef inline char** _pages(const Slice* slice) noexcept nogil:
 
 
 cdef void _set_window(Slice* slice, uint64_t first, uint64_t last) noexcept nogil:
-    """Gives a dense slice room for the pages from `first` to `last`; those that it loses are empty."""
+    """Resizes a dense slice to cover pages `first` to `last`. Pages that it drops must be empty."""
     cdef size_t count = last - first + 1, page
     cdef char** pages
     if slice.pages == count and slice.first == first:
@@ -243,7 +245,7 @@ cdef void _set_window(Slice* slice, uint64_t first, uint64_t last) noexcept nogi
 
 
 cdef void _make_dense(Slice* slice, uint64_t first, uint64_t last) noexcept nogil:
-    """Spreads a sparse slice over pages; those from `first` to `last` are about to be filled."""
+    """Converts a sparse slice to pages, including pages `first` to `last`, which are about to be filled."""
     cdef char[CELLS_BYTES_MAX] page_cells
     cdef char* old = slice.memory
     cdef Cells cells = _cells_in(old)
@@ -269,7 +271,7 @@ cdef void _make_dense(Slice* slice, uint64_t first, uint64_t last) noexcept nogi
 
 
 cdef void _make_sparse(Slice* slice) noexcept nogil:
-    """Gathers the few elements of a dense slice."""
+    """Converts a dense slice with few elements to a sparse one."""
     cdef char[CELLS_BYTES_MAX] gathered
     cdef char** pages = _pages(slice)
     cdef Cells first = cells_at(pages[0]), cells = cells_at(pages[slice.pages - 1])
@@ -294,7 +296,7 @@ cdef void _make_sparse(Slice* slice) noexcept nogil:
 
 
 cdef inline Slice* _slice_at(const BigArray* big, uint64_t number) noexcept nogil:
-    """A slice by its number, NULL when there is none. Without gaps before it, it stands where its number says."""
+    """Looks up a slice by number; NULL if missing. Indexes directly if there are no gaps before it."""
     cdef uint64_t chunk = number >> CHUNK_BITS
     cdef Place place
     cdef Slice* slice
@@ -308,7 +310,7 @@ cdef inline Slice* _slice_at(const BigArray* big, uint64_t number) noexcept nogi
 
 
 cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint64_t place, Words words) noexcept nogil:
-    """Puts words into a slice, where there is room for all from a place on."""
+    """Stores `words` in a slice from position `place` on. All of them must fit in the slice."""
     cdef Cells cells
     cdef uint64_t last = (place + words.count - 1) >> PAGE_BITS, first = place >> PAGE_BITS
     cdef size_t left = words.count, new = 0
@@ -335,7 +337,7 @@ cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint6
 
 
 cdef void put_words(BigArray* big, const Limits* limits, uint64_t index, Words words) noexcept nogil:
-    """Puts words into a big array, from an index on."""
+    """Stores `words` in a big array from `index` on."""
     cdef uint64_t places = <uint64_t> 1 << big.bits
     cdef size_t left = words.count
     cdef Slice* slice
@@ -353,7 +355,7 @@ cdef void put_words(BigArray* big, const Limits* limits, uint64_t index, Words w
 
 
 cdef size_t _cut_slice(Slice* slice, const Limits* limits, uint64_t low, uint64_t high) noexcept nogil:
-    """Removes the elements of a slice between two places, and gives it the form that it needs then; returns how many."""
+    """Removes a slice's elements between two positions, then shrinks or converts it; returns how many."""
     cdef size_t removed = 0
     cdef uint64_t page, base, first = slice.first, last = first + slice.pages - 1
     if not slice.pages:
@@ -379,7 +381,7 @@ cdef size_t _cut_slice(Slice* slice, const Limits* limits, uint64_t low, uint64_
 
 
 cdef bint check_slices(const BigArray* big) noexcept nogil:
-    """Whether each slice has as many elements as it says, and no empty page at its ends."""
+    """Whether each slice's count is correct and its first and last pages are not empty."""
     cdef uint64_t total = 0
     cdef size_t count, page
     cdef Slice* slice
@@ -406,7 +408,7 @@ cdef bint check_slices(const BigArray* big) noexcept nogil:
 
 
 cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Words* words, uint64_t cursor) noexcept nogil:
-    """Puts words at indices from one on; `cursor` is where the last one was inserted then."""
+    """Stores `words` from `index` on and sets the array's cursor to `cursor`."""
     if not is_big(key.record):
         if _set_small(key, index, words, cursor):
             return
@@ -416,7 +418,7 @@ cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Wor
 
 
 cdef void set_cursor(Key* key, uint64_t cursor) noexcept nogil:
-    """The next string is to be inserted behind this index; NO_INDEX: at 0."""
+    """Sets the cursor: the next insert goes after this index, or to index 0 for NO_INDEX."""
     cdef char[SMALL_ROOM] value
     cdef size_t size
     if is_big(key.record):
@@ -428,7 +430,7 @@ cdef void set_cursor(Key* key, uint64_t cursor) noexcept nogil:
 
 
 cdef uint64_t remove_elements(Key* key, const Limits* limits, uint64_t low, uint64_t high) noexcept nogil:
-    """Removes all elements between two indices; returns how many. An array without elements is to be removed."""
+    """Removes the elements between two indices; returns how many. The caller must delete an empty array."""
     cdef char[SMALL_ROOM] value
     cdef BigArray* big
     cdef Cells cells
@@ -468,7 +470,7 @@ cdef uint64_t remove_elements(Key* key, const Limits* limits, uint64_t low, uint
 
 
 cdef bint find_element(const char* record, uint64_t index, Item* item) noexcept nogil:
-    """What stands for the string at an index; False when there is none."""
+    """Looks up the encoded item at `index`; False if there is none."""
     cdef const char* memory
     cdef BigArray* big
     cdef Slice* slice
@@ -499,7 +501,7 @@ cdef bint find_element(const char* record, uint64_t index, Item* item) noexcept 
 
 
 cdef uint64_t array_length(const char* record) noexcept nogil:
-    """The greatest index that has an element, and one; the array has some."""
+    """The highest used index plus one. The array must not be empty."""
     cdef const char* memory
     cdef Slice* slice
     cdef Cells cells
@@ -520,7 +522,7 @@ cdef uint64_t array_length(const char* record) noexcept nogil:
 
 
 cdef void open_walk(Walk* walk, const char* record, uint64_t start, uint64_t stop) noexcept nogil:
-    """Goes from one index to another, both included; back where the first is the greater one."""
+    """Starts a walk from `start` to `stop`, both included; backwards if `start` is greater."""
     _open_big(walk, big_array(record) if is_big(record) else NULL, start, stop)
     walk.small = value_of(record)
 
@@ -532,7 +534,7 @@ cdef void _open_big(Walk* walk, const BigArray* big, uint64_t start, uint64_t st
 
 
 cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
-    """The first cells that may have an element at an index or behind it; they are for places from `base` to `end`."""
+    """The first cells that may hold an element at or after `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
     cdef Place place
     cdef Slice* slice
@@ -556,7 +558,7 @@ cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base
 
 
 cdef const char* _cells_up_to(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
-    """The last cells that may have an element at an index or before it, likewise."""
+    """The last cells that may hold an element at or before `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
     cdef Place place
     cdef Slice* slice
@@ -618,7 +620,7 @@ cdef bint next_cells(Walk* walk) noexcept nogil:
 
 
 cdef BigArray* new_array(const Limits* limits) noexcept nogil:
-    """An empty big one, with one owner."""
+    """An empty big array with one owner."""
     cdef BigArray* big = <BigArray*> allocate(sizeof(BigArray))
     big.head.type, big.head.owners = &array_type, 1
     big.count, big.cursor, big.bits = 0, NO_INDEX, <int> limits.array_slice_bits

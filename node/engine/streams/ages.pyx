@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Which pending entries of a group are the oldest: those that XREADGROUP hands out first when it claims.
+"""Orders a group's pending entries by age. XREADGROUP with CLAIM hands out the oldest first.
 
-Entries that were given back come before all others, in the order in which that happened; the others follow by the time of their
-last delivery. What happened in the same millisecond stands in its order, too, so each change gets the next *turn*.
+Released entries (XNACK) come first, in the order of their release. The others follow by the time of their
+last delivery. Each change gets the next *turn*, a sequence number that orders changes within a millisecond.
 
-A group keeps ages from the first command on that needs them (XNACK, XREADGROUP with CLAIM). Until then its deliveries are shorter
-by the turn, and nothing is done for this.
+A group starts tracking ages with the first command that needs them (XNACK, XREADGROUP with CLAIM). Until
+then, its deliveries have no `turn` field and ages cost nothing.
 """
 
 from libc.stdint cimport uint64_t
@@ -26,7 +26,7 @@ cdef inline StreamId _place_of(const Delivery* delivery) noexcept nogil:
 
 
 cdef void keep_ages(Group* group) noexcept nogil:
-    """Has a group keep them from now on. Deliveries of the same time stand in the order of their IDs."""
+    """Starts tracking ages for a group. Deliveries with the same time are ordered by ID."""
     cdef Order pending = group.pending
     cdef Delivery* delivery
     cdef Place place
@@ -46,7 +46,7 @@ cdef void keep_ages(Group* group) noexcept nogil:
 
 
 cdef void put_age(Group* group, Delivery* delivery) noexcept nogil:
-    """Notes the age of a delivery that has none, if the group keeps them."""
+    """Adds a delivery to the age order, if the group tracks ages. It must not be in that order yet."""
     cdef Ages* ages = group.ages
     if ages != NULL:
         ages.turns += 1
@@ -56,14 +56,14 @@ cdef void put_age(Group* group, Delivery* delivery) noexcept nogil:
 
 
 cdef void drop_age(Group* group, const Delivery* delivery) noexcept nogil:
-    """To be called before a delivery changes or goes."""
+    """Removes a delivery from the age order. Call this before changing or removing the delivery."""
     if group.ages != NULL:
         group.ages.given_back -= delivery.consumer == NULL
         take_from(&group.ages.order, _place_of(delivery))
 
 
 cdef void copy_ages(const Group* group, Group* other) noexcept nogil:
-    """For a group that has the same deliveries."""
+    """Copies the ages to `other`, a group with the same deliveries."""
     other.ages = NULL
     if group.ages != NULL:
         other.ages = <Ages*> allocate(sizeof(Ages))
@@ -78,5 +78,5 @@ cdef void close_ages(Group* group) noexcept nogil:
 
 
 cdef size_t ages_bytes(const Group* group) noexcept nogil:
-    """The memory they take."""
+    """The memory used by the group's ages."""
     return 0 if group.ages == NULL else sizeof(Ages) + order_bytes(&group.ages.order)

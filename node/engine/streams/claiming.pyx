@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group stream on pending entries: XACK, XNACK, XPENDING, XCLAIM, XAUTOCLAIM.
+"""Stream commands on pending entries: XACK, XNACK, XPENDING, XCLAIM, XAUTOCLAIM.
 
-What replicas are told: XCLAIM and XAUTOCLAIM as an XCLAIM for each delivery that changed, with the time and count that came out, an
-XACK for each that went, and an XGROUP CREATECONSUMER for a consumer that no XCLAIM makes.
+XCLAIM and XAUTOCLAIM are propagated as an XCLAIM for each changed delivery, with its resulting time and
+count, an XACK for each removed delivery, and an XGROUP CREATECONSUMER if no XCLAIM creates a new consumer.
 
 Source: the pages of these commands; t_stream.c of Redis 7.2 for the order of checks; the running redis-server 8.8.
 """
@@ -30,18 +30,18 @@ from node.registry.spec import ACCESS, DELETE, FAST, READONLY, RO, RW, UPDATE, W
 
 cdef enum:
     NOT_GIVEN = -1
-    NOT_IDLE = -1  # an entry that is nobody's
-    COUNT_USUAL = 100  # of XAUTOCLAIM
-    ATTEMPTS = 10  # entries it looks at for each that it may claim
+    NOT_IDLE = -1  # the idle time reported for an entry without an owner
+    COUNT_USUAL = 100  # XAUTOCLAIM's default COUNT
+    ATTEMPTS = 10  # XAUTOCLAIM scans at most this many times COUNT entries
 
-    # What giving an entry back says of its delivery
-    SILENT = 1  # it does not count
-    FAIL = 2  # it counts
-    FATAL = 3  # there shall be no other
+    # XNACK's modes: how releasing an entry affects its delivery count
+    SILENT = 1  # the delivery does not count
+    FAIL = 2  # the delivery counts
+    FATAL = 3  # sets the maximum count: the entry should not be delivered again
 
 
 cdef Group* _read_group(Request request, Key* key) noexcept nogil:
-    """The group that stands behind the command's key; NULL when the request is refused because there is none."""
+    """Looks up the group named after the key; refuses the request and returns NULL if it is missing."""
     cdef int found = read_stream(request, key, 1)
     cdef Group* group = NULL
     if found == FOUND:
@@ -77,15 +77,15 @@ cdef int xack(Request request) noexcept nogil:
 # XNACK
 
 
-cdef struct Return:  # what is given back
+cdef struct Return:  # XNACK's parsed arguments
     int mode
-    int first, count  # the word that is the first ID, and how many there are
-    int64_t times  # that the entry was delivered; NOT_GIVEN: by the mode
-    bint forces  # also what is not pending
+    int first, count  # index of the first ID argument, and the number of IDs
+    int64_t times  # RETRYCOUNT; NOT_GIVEN: the mode decides
+    bint forces  # FORCE: also release entries that are not pending
 
 
 cdef bint _read_return(Request request, Return* asked) noexcept nogil:
-    """False when the request is refused for its words."""
+    """Parses XNACK's arguments; False if the request is refused."""
     cdef int64_t count
     cdef int word = 4
     asked.mode = (
@@ -126,7 +126,7 @@ cdef bint _read_return(Request request, Return* asked) noexcept nogil:
 
 
 cdef int64_t _times_after(const Return* asked, int64_t times) noexcept nogil:
-    """How often an entry counts as delivered that was delivered so often."""
+    """The delivery count after XNACK for an entry that was delivered `times` times."""
     if asked.times != NOT_GIVEN:
         return asked.times
     return times if asked.mode == FAIL else INT64_MAX if asked.mode == FATAL else max(times - 1, 0)
@@ -225,7 +225,7 @@ cdef void _reply_summary(Request request, const Group* group) noexcept nogil:
 cdef void _reply_listing(
     Request request, const Group* group, StreamId low, StreamId high, int64_t most, int64_t min_idle_ms, int of
 ) noexcept nogil:
-    """What is pending between two IDs, of a consumer whose name stands at `of` (0: of all)."""
+    """Replies with the pending entries between two IDs, for the consumer named in argument `of` (0: all)."""
     cdef const Order* pending = &group.pending
     cdef const Consumer* consumer
     cdef const Delivery* delivery
@@ -260,15 +260,15 @@ cdef void _reply_listing(
 # Claiming
 
 
-cdef struct Claims:  # what a claim makes of a group
+cdef struct Claims:  # the state of one XCLAIM or XAUTOCLAIM
     Key key
     Stream* stream
     Group* group
     Consumer* consumer
-    bint is_new  # the consumer
+    bint is_new  # this command created the consumer
     int64_t min_idle_ms
-    int64_t time_ms  # of the deliveries
-    int64_t count  # how often they were delivered; NOT_GIVEN: once more, or as often when only IDs are asked for
+    int64_t time_ms  # the delivery time to set
+    int64_t count  # the delivery count to set; NOT_GIVEN: increment it, except with JUSTID
     bint only_ids, forces
     StreamId last_id
     int64_t claimed
@@ -276,7 +276,7 @@ cdef struct Claims:  # what a claim makes of a group
 
 
 cdef void _begin_claims(Request request, Claims* claims) noexcept nogil:
-    """Finds the consumer, which claims now, or makes it."""
+    """Looks up or creates the claiming consumer, and updates its seen time."""
     cdef Group* group = claims.group
     claims.stream, claims.claimed, claims.has_changed = stream_of(claims.key.record), 0, False
     claims.consumer = <Consumer*> find_name(&group.consumers, request.words[3], request.sizes[3])
@@ -288,7 +288,7 @@ cdef void _begin_claims(Request request, Claims* claims) noexcept nogil:
 
 
 cdef void _claim(Request request, Claims* claims, Delivery* delivery, const Cursor* cursor, const Entry* entry) noexcept nogil:
-    """Makes a pending entry the consumer's, when it is nobody's or idle for long enough."""
+    """Assigns a pending entry to the consumer if it has no owner or has been idle long enough."""
     if delivery.consumer != NULL and claims.min_idle_ms and request.now_ms - delivery.time_ms < claims.min_idle_ms:
         return
     hand_over(claims.group, delivery, claims.consumer, claims.time_ms)
@@ -313,20 +313,20 @@ cdef void _reply_claimed(
 
 
 cdef void _forget(Request request, Claims* claims, const Delivery* delivery) noexcept nogil:
-    """An entry is pending that was deleted from the stream: it is not pending any more."""
+    """Removes a pending entry that was deleted from the stream."""
     retell_acknowledged(request, &claims.key, claims.group, delivery.id)
     acknowledge(claims.group, delivery.id)
     claims.has_changed = True
 
 
 cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept nogil:
-    """Notes what was changed; `has_moved` when the group's last ID was set."""
+    """Records and propagates the remaining changes. `has_moved`: the group's last ID was set."""
     cdef Buffer told
     if claims.has_changed or has_moved:
         request.changed(&claims.key, c"t", b"")
     if has_moved and not claims.has_changed:
         retell_position(request, &claims.key, claims.group)
-    if claims.is_new and not claims.claimed:  # comes before all else
+    if claims.is_new and not claims.claimed:  # CREATECONSUMER must be propagated first
         if request.retold_count == NOT_RETOLD:
             retell_consumer(request, &claims.key, claims.group, 3)
             return
@@ -338,7 +338,7 @@ cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept 
 
 
 cdef bint _read_claim_options(Request request, Claims* claims, int word) noexcept nogil:
-    """Those of XCLAIM, from `word` on; False when the request is refused for them."""
+    """Parses XCLAIM's options from `word` on; False if the request is refused."""
     cdef int64_t number
     cdef const char* wrong
     claims.forces = claims.only_ids = False
@@ -374,7 +374,7 @@ cdef bint _read_claim_options(Request request, Claims* claims, int word) noexcep
             request.refuse_word(b"ERR Unrecognized XCLAIM option '", word, b"'")
             return False
         word += 1
-    # What lies in the future, or before 1970, comes from a wrong clock: no reason to fail.
+    # A time in the future or before 1970 comes from a wrong clock, which is no reason to fail.
     if not 0 <= claims.time_ms <= request.now_ms:
         claims.time_ms = request.now_ms
     return True
@@ -420,7 +420,7 @@ cdef int xclaim(Request request) noexcept nogil:
         elif delivery != NULL:
             _claim(request, &claims, delivery, &cursor, &entry)
         else:
-            # Where no count is given, there were the delivery that is claimed, and the claim.
+            # Without RETRYCOUNT, count both the original delivery and this claim.
             delivery = add_delivery(
                 claims.group, id, claims.consumer, claims.time_ms,
                 claims.count if claims.count != NOT_GIVEN else 1 if claims.only_ids else 2
@@ -467,8 +467,9 @@ cdef int xautoclaim(Request request) noexcept nogil:
 
 
 cdef void _claim_from(Request request, Claims* claims, StreamId start, int64_t most, Buffer* gone) noexcept nogil:
-    """Claims up to `most` pending entries from `start` on, and gathers the IDs of those that are deleted. Replies where to go
-    on, and what was claimed.
+    """Claims up to `most` pending entries from `start` on; collects the IDs of deleted ones in `gone`.
+
+    Replies with the cursor for the next call and the claimed entries.
     """
     cdef Order* pending = &claims.group.pending
     cdef int64_t attempts = most * ATTEMPTS, done = 0
@@ -498,7 +499,7 @@ cdef void _claim_from(Request request, Claims* claims, StreamId start, int64_t m
 
 
 cdef void _reply_gone(Request request, Claims* claims, const Buffer* gone) noexcept nogil:
-    """Replies the IDs of pending entries that are deleted, which are not pending any more."""
+    """Replies with the IDs of pending entries that were deleted, and removes them from the group."""
     cdef size_t nth, count = gone.size // sizeof(StreamId)
     cdef const StreamId* ids = <const StreamId*> gone.start
     request.reply_length(c"*", count)
@@ -507,7 +508,7 @@ cdef void _reply_gone(Request request, Claims* claims, const Buffer* gone) noexc
         _forget(request, claims, <const Delivery*> look_up(&claims.group.pending, ids[nth]))
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}

@@ -1,9 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group stream on the entries of one stream. Removing them by their IDs is in deleting.pyx, reading several streams
-and waiting in reading.pyx, groups are in consumers.pyx and claiming.pyx, XINFO is in info.pyx.
+"""Commands on the entries of a single stream.
 
-What replicas are told: XADD with the ID that the entry got, and the ID that its producer gave it; trimming always exactly, by what it
-left. A producer's entry that was there already is not a change.
+Deleting by ID is in deleting.pyx, reading several streams and blocking in reading.pyx, groups in
+consumers.pyx and claiming.pyx, and XINFO in info.pyx.
+
+XADD is propagated with the entry's actual ID and the producer's idempotent ID. Trimming is always propagated
+as an exact trim to what was left. A duplicate entry from a producer is not a change.
 
 Source: the pages of these commands; t_stream.c of Redis 7.2 for the order of checks; the running redis-server 8.8.
 """
@@ -42,13 +44,13 @@ cdef enum:
 cdef const char* NOT_ABOVE = b"ERR The ID specified in XADD is equal or smaller than the target stream top item"
 
 
-cdef struct Options:  # what stands between the key of XADD and the ID of the new entry, that included
-    int at  # the word that is the ID
+cdef struct Options:  # XADD's arguments after the key, up to and including the new entry's ID
+    int at  # index of the ID argument
     int form
     StreamId id
     bint only_existing
-    int producer  # the word that names it; 0: none does
-    const char* sent  # the ID that it gave the entry; NULL: its fields make one
+    int producer  # index of the producer ID argument; 0: none
+    const char* sent  # the idempotent ID; NULL: derive it from the fields
     size_t sent_bytes
     Trimming trimming
 
@@ -69,7 +71,7 @@ cdef bint _read_new_id(Request request, Options* options) noexcept nogil:
 
 
 cdef bint _read_producer(Request request, Options* options) noexcept nogil:
-    """IDMP or IDMPAUTO at `options.at`, which goes to its last word; False when it is neither, or the request is refused for it."""
+    """Parses IDMP or IDMPAUTO and moves `options.at` to its last argument; False if neither or on error."""
     cdef int left = request.count - options.at - 1
     cdef bint is_given = left > 1 and request.is_word(options.at, b"idmp")
     if not is_given and not (left and request.is_word(options.at, b"idmpauto")):
@@ -92,7 +94,7 @@ cdef bint _read_producer(Request request, Options* options) noexcept nogil:
 
 
 cdef bint _read_options(Request request, Options* options) noexcept nogil:
-    """False when the request is refused for them."""
+    """Parses XADD's options and ID; False if the request is refused."""
     options.at, options.form, options.producer, options.only_existing = 2, BY_CLOCK, 0, False
     begin_trimming(&options.trimming)
     while options.at < request.count and not request.is_word(options.at, b"*"):
@@ -116,7 +118,7 @@ cdef bint _read_options(Request request, Options* options) noexcept nogil:
 
 
 cdef bint _find_id(Request request, const Options* options, StreamId last, StreamId* id) noexcept nogil:
-    """The ID of an entry added behind `last`; False when the request is refused because it cannot be added."""
+    """Determines the new entry's ID, which must be above `last`; False if the request is refused."""
     if last == LAST_ID:
         request.refuse(b"ERR The stream has exhausted the last possible ID, unable to add more items")
         return False
@@ -132,9 +134,10 @@ cdef bint _find_id(Request request, const Options* options, StreamId last, Strea
 
 
 cdef bint _was_sent(Request request, const Options* options, Stream* stream) noexcept nogil:
-    """Whether the producer has added this entry already; then the reply is its ID. `stream` is NULL when there is none.
+    """Whether this entry is a duplicate; if so, replies with its ID. `stream` is NULL for a missing key.
 
-    A primary that says `*` for an entry of a producer, as Redis does, has added none: it only counted.
+    If a primary propagates a producer's entry with the ID `*`, as Redis does, it added nothing and only
+    counted a duplicate.
     """
     cdef bint counts = request.obeys and options.form == BY_CLOCK
     cdef const Sent* sent = NULL
@@ -222,7 +225,7 @@ cdef void _trim_and_tell(Request request, Key* key, const Options* options, Stre
 
 
 cdef void _retell_addition(Request request, const Key* key, const Options* options, StreamId id) noexcept nogil:
-    """With what was trimmed, unless that is told apart."""
+    """Propagates the XADD, including its trimming unless that is propagated separately."""
     cdef bint has_bound = options.trimming.strategy and options.trimming.references < DELREF
     cdef int word
     if not (options.trimming.is_rough or options.trimming.references or options.producer):
@@ -373,7 +376,7 @@ cdef int xrevrange(Request request) noexcept nogil:
     return _range(request, 3, 2, True)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0"}

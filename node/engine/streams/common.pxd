@@ -1,4 +1,4 @@
-"""What the commands of streams share: see common.pyx."""
+"""Helpers shared by the stream commands: see common.pyx."""
 
 from libc.stdint cimport int64_t
 

@@ -1,9 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of streams share: the stream at a key, IDs in requests, entries in replies, and how replicas are told of
-groups.
+"""Helpers shared by the stream commands: key lookup, ID parsing, replies, and propagation of group changes.
 
-Reading through a group, claiming and acknowledging change the group and no entry. Keyspace notifications say nothing of that, and
-clients that watch or wait for the key need not hear of it: such a change has no name.
+Reading through a group, claiming and acknowledging change the group but no entry. They cause no keyspace
+notification and need not affect clients that watch or wait for the key, so their event name is empty.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -26,24 +25,24 @@ cdef const char* INVALID_ID = b"ERR Invalid stream ID specified as stream comman
 
 
 cdef int read_stream(Request request, Key* key, int word) noexcept nogil:
-    """The stream whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type."""
+    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED if it is not a stream."""
     request.read(key, word)
     return of_type(request, key, is_stream)
 
 
 cdef int find_stream(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_stream`, but for writing: counts neither a hit nor a miss."""
     request.find(key, word)
     return of_type(request, key, is_stream)
 
 
 cdef void create_stream(Request request, Key* key) noexcept nogil:
-    """Stores an empty stream for a key that is not there."""
+    """Stores an empty stream at a missing key."""
     cdef Stream* stream = new_stream()
     request.put(key, VALUE, &stream, 8)
 
 
-# IDs in requests; each returns False when the request is refused for it
+# Parsing IDs: each function refuses the request and returns False if the ID is invalid
 
 
 cdef bint _parse(Request request, int word, size_t start, uint64_t missing_seq, StreamId* id) noexcept nogil:
@@ -54,7 +53,7 @@ cdef bint _parse(Request request, int word, size_t start, uint64_t missing_seq, 
 
 
 cdef bint exact_id(Request request, int word, StreamId* id) noexcept nogil:
-    """An ID; the sequence may be missing and is 0 then."""
+    """Parses an ID. A missing sequence is 0."""
     return _parse(request, word, 0, 0, id)
 
 
@@ -67,17 +66,17 @@ cdef bint _loose_id(Request request, int word, uint64_t missing_seq, StreamId* i
 
 
 cdef bint loose_id(Request request, int word, StreamId* id) noexcept nogil:
-    """The same, with `-` and `+` for the lowest and the highest ID."""
+    """Like `exact_id`, but also accepts `-` and `+` for the lowest and the highest ID."""
     return _loose_id(request, word, 0, id)
 
 
 cdef inline bint _is_open(Request request, int word) noexcept nogil:
-    """Whether an end of an interval is not in it itself."""
+    """Whether an interval bound is exclusive."""
     return request.sizes[word] > 1 and request.words[word][0] == c"("
 
 
 cdef bint low_id(Request request, int word, StreamId* id) noexcept nogil:
-    """The beginning of an interval, `(id` when it is not in it itself."""
+    """Parses the start of an interval; `(id` is exclusive."""
     if not _is_open(request, word):
         return _loose_id(request, word, 0, id)
     if not _parse(request, word, 1, 0, id):
@@ -90,7 +89,7 @@ cdef bint low_id(Request request, int word, StreamId* id) noexcept nogil:
 
 
 cdef bint high_id(Request request, int word, StreamId* id) noexcept nogil:
-    """The end of an interval; a missing sequence is the highest one."""
+    """Parses the end of an interval. A missing sequence is the highest possible."""
     if not _is_open(request, word):
         return _loose_id(request, word, ~<uint64_t> 0, id)
     if not _parse(request, word, 1, ~<uint64_t> 0, id):
@@ -111,7 +110,7 @@ cdef void reply_id(Request request, StreamId id) noexcept nogil:
 
 
 cdef void reply_owner(Request request, const Delivery* delivery) noexcept nogil:
-    """The name of a pending entry's consumer, an empty one when it is nobody's."""
+    """Replies with the name of a pending entry's consumer; empty if it has no owner."""
     if delivery.consumer == NULL:
         request.reply_bulk(b"", 0)
     else:
@@ -126,7 +125,7 @@ cdef inline const char* _reply_element(Request request, const char* at) noexcept
 
 
 cdef const char* reply_entry(Request request, const Cursor* cursor, const Entry* entry) noexcept nogil:
-    """An entry of the cursor's node: its ID, and its fields and values by turns. Returns where these end."""
+    """Replies with an entry of the cursor's node: its ID, fields and values. Returns the end of its items."""
     cdef const char* field = cursor.fields
     cdef const char* item = entry.items
     cdef int64_t _
@@ -143,7 +142,7 @@ cdef const char* reply_entry(Request request, const Cursor* cursor, const Entry*
 
 
 cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64_t most) noexcept nogil:
-    """An array of the entries from the cursor on up to `high`, no more than `most`; returns how many."""
+    """Replies with an array of at most `most` entries from the cursor up to `high`; returns how many."""
     cdef size_t place = request.out_bytes
     cdef int64_t replied = 0
     cdef Entry entry
@@ -154,7 +153,7 @@ cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64
     return replied
 
 
-# What replicas are told
+# Propagation
 
 
 cdef void retell_text(Request request, const char* text) noexcept nogil:
@@ -177,7 +176,7 @@ cdef void _retell_names(Request request, const Key* key, const Group* group) noe
 
 
 cdef void retell_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil:
-    """The XCLAIM that makes another's group know a delivery."""
+    """Propagates a delivery as XCLAIM."""
     if not request.is_followed:
         request.retell(0)
         return
@@ -198,7 +197,7 @@ cdef void retell_claim(Request request, const Key* key, const Group* group, cons
 
 
 cdef void retell_acknowledged(Request request, const Key* key, const Group* group, StreamId id) noexcept nogil:
-    """The XACK by which an entry is not pending with others either."""
+    """Propagates an XACK for an entry that is no longer pending."""
     request.retell(4)
     retell_text(request, b"XACK")
     _retell_names(request, key, group)
@@ -206,7 +205,7 @@ cdef void retell_acknowledged(Request request, const Key* key, const Group* grou
 
 
 cdef void retell_position(Request request, const Key* key, const Group* group) noexcept nogil:
-    """The XGROUP SETID that puts another's group where this one is."""
+    """Propagates the group's position as XGROUP SETID."""
     request.retell(7)
     retell_text(request, b"XGROUP")
     retell_text(request, b"SETID")
@@ -217,7 +216,7 @@ cdef void retell_position(Request request, const Key* key, const Group* group) n
 
 
 cdef void retell_consumer(Request request, const Key* key, const Group* group, int consumer) noexcept nogil:
-    """The XGROUP CREATECONSUMER for one whose name stands at a word."""
+    """Propagates XGROUP CREATECONSUMER for the name in argument `consumer`."""
     request.retell(5)
     retell_text(request, b"XGROUP")
     retell_text(request, b"CREATECONSUMER")
@@ -226,7 +225,7 @@ cdef void retell_consumer(Request request, const Key* key, const Group* group, i
 
 
 cdef void retell_ids(Request request, const char* name, const Key* key, const Group* group, const Buffer* ids) noexcept nogil:
-    """A command of this name for entries of a stream, or with `group` of a group."""
+    """Propagates the command `name` with the key, the group (unless it is NULL) and the IDs."""
     cdef const StreamId* first = <const StreamId*> ids.start
     cdef size_t nth, count = ids.size // sizeof(StreamId)
     request.retell(<int> count + (2 if group == NULL else 3))
@@ -242,7 +241,7 @@ cdef void retell_ids(Request request, const char* name, const Key* key, const Gr
 
 
 cdef bint drop_references(Request request, const Key* key, const Buffer* ids) noexcept nogil:
-    """No group has these entries pending any more, which others are told with an XACK for each; returns whether one had."""
+    """Acknowledges these IDs in all groups, propagating an XACK per group; True if any was pending."""
     cdef const Stream* stream = stream_of(key.record)
     cdef Group* group
     cdef Buffer dropped

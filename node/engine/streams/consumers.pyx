@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""XGROUP: making, moving and removing groups of consumers.
+"""XGROUP: creating, repositioning and removing consumer groups.
 
 Source: the pages of its subcommands; t_stream.c of Redis 7.2 for the order of checks.
 """
@@ -30,7 +30,7 @@ cdef int _refuse_words(Request request) noexcept nogil:
 
 
 cdef bint _find_stream(Request request, Key* key) noexcept nogil:
-    """The stream at the key; False when the request is refused because there is none."""
+    """Looks up the stream; refuses the request and returns False if it is missing."""
     if find_stream(request, key, 2) == FOUND:
         return True
     request.refuse(
@@ -41,7 +41,7 @@ cdef bint _find_stream(Request request, Key* key) noexcept nogil:
 
 
 cdef Group* _find_group(Request request, Key* key) noexcept nogil:
-    """The group; NULL when the request is refused because there is none."""
+    """Looks up the group; refuses the request and returns NULL if it is missing."""
     cdef Group* group
     if not _find_stream(request, key):
         return NULL
@@ -53,7 +53,7 @@ cdef Group* _find_group(Request request, Key* key) noexcept nogil:
 
 
 cdef bint _read_options(Request request, bint* creates, int64_t* entries_read) noexcept nogil:
-    """Those of CREATE, and without `creates` those of SETID; False when the request is refused for them."""
+    """Parses the options of CREATE, or of SETID if `creates` is NULL; False if the request is refused."""
     cdef int word = 5
     entries_read[0] = NOT_KNOWN
     while word < request.count:
@@ -160,7 +160,7 @@ cdef int delconsumer(Request request) noexcept nogil:
     return request.reply_integer(forgotten)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group stream that remove entries by their IDs: XDEL, XDELEX, XACKDEL.
+"""Stream commands that delete entries by ID: XDEL, XDELEX, XACKDEL.
 
-What others are told are the words that every version knows: XDEL for the entries that went, XACK for those that are pending no
-longer.
+They are propagated as commands that every version knows: XDEL for deleted entries, and XACK for entries that
+are no longer pending.
 
 Source: the pages of these commands; the running redis-server 8.8 for the order of checks.
 """
@@ -25,7 +25,7 @@ from node.registry.spec import DELETE, FAST, RW, UPDATE, WRITE, compiled
 
 
 cdef enum:
-    # What XDELEX and XACKDEL answer for an entry
+    # The replies of XDELEX and XACKDEL, per entry
     NOT_THERE = -1
     DELETED = 1
     STILL_REFERRED_TO = 2
@@ -51,14 +51,14 @@ cdef int xdel(Request request) noexcept nogil:
 # XDELEX and XACKDEL
 
 
-cdef struct Deletion:  # what is asked for, and what became of it
+cdef struct Deletion:  # the parsed request and its results
     int references
-    int first, count  # the word that is the first ID, and how many there are
-    Buffer acknowledged, removed, dropped  # IDs: in the group, from the stream, and with DELREF by all groups
+    int first, count  # index of the first ID argument, and the number of IDs
+    Buffer acknowledged, removed, dropped  # IDs; `dropped`: to acknowledge in all groups, for DELREF
 
 
 cdef bint _read_deletion(Request request, int word, Deletion* asked) noexcept nogil:
-    """The words from `word` on; False when the request is refused for them."""
+    """Parses the arguments from `word` on; False if the request is refused."""
     cdef int64_t count
     asked.references, asked.first, asked.count = NOT_SAID, 0, 0
     while word < request.count:
@@ -81,7 +81,7 @@ cdef bint _read_deletion(Request request, int word, Deletion* asked) noexcept no
 
 
 cdef int _reply_nothing(Request request, const Deletion* asked) noexcept nogil:
-    """There is no such stream, or no such group."""
+    """Replies NOT_THERE for every ID, when the stream or the group does not exist."""
     cdef int _
     request.reply_length(c"*", asked.count)
     for _ in range(asked.count):
@@ -90,7 +90,7 @@ cdef int _reply_nothing(Request request, const Deletion* asked) noexcept nogil:
 
 
 cdef bint _begin(Request request, Deletion* asked) noexcept nogil:
-    """False when the request is refused for an ID."""
+    """Validates the IDs and starts the reply; False if the request is refused."""
     cdef StreamId id
     cdef int word
     for word in range(asked.first, asked.first + asked.count):
@@ -102,7 +102,7 @@ cdef bint _begin(Request request, Deletion* asked) noexcept nogil:
 
 
 cdef int _delete(Key* key, StreamId id, Deletion* asked) noexcept nogil:
-    """What is to be replied for the entry."""
+    """Deletes an entry if the options allow it; returns the reply code for it."""
     if asked.references == ACKED and is_referred_to(&stream_of(key.record).groups, id):
         return STILL_REFERRED_TO
     if asked.references == DELREF:
@@ -114,7 +114,7 @@ cdef int _delete(Key* key, StreamId id, Deletion* asked) noexcept nogil:
 
 
 cdef void _end(Request request, Key* key, const Group* group, Deletion* asked) noexcept nogil:
-    """Notes the changes, and tells others of them."""
+    """Records and propagates the changes."""
     cdef bint has_changed = asked.acknowledged.size > 0
     if has_changed:
         retell_ids(request, b"XACK", key, group, &asked.acknowledged)
@@ -167,13 +167,14 @@ cdef int xackdel(Request request) noexcept nogil:
         state = NOT_THERE
         if acknowledge(group, id):
             append(&asked.acknowledged, &id, sizeof(StreamId))
-            state = STILL_REFERRED_TO if _delete(&key, id, &asked) == STILL_REFERRED_TO else DELETED  # or it was before
+            # An entry that was deleted earlier also counts as DELETED.
+            state = STILL_REFERRED_TO if _delete(&key, id, &asked) == STILL_REFERRED_TO else DELETED
         request.reply_integer(state)
     _end(request, &key, group, &asked)
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}

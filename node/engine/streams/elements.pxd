@@ -1,5 +1,7 @@
-"""Elements of listpacks that are known to be sound, as those of streams are: they were written here, or looked through when they
-were loaded. See node/compiled/listpacks.pyx for the format.
+"""Reads elements of listpacks that are known to be valid.
+
+A stream's listpacks are: they were either written here or validated on loading. See
+node/compiled/listpacks.pyx for the format.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -8,16 +10,16 @@ from libc.string cimport memcmp
 from node.compiled.listpacks cimport SHORT_MAX, Text, next_entry, tail_bytes
 
 cdef enum:
-    SHORT_TEXT = 0x80  # and the length below
+    SHORT_TEXT = 0x80  # with the length in the low bits
 
 
 cdef inline const char* far(const char* at) noexcept nogil:
-    """Where no element ends: none is cut."""
+    """An end pointer so far away that no element counts as truncated."""
     return at + (<size_t> 1 << 40)
 
 
 cdef inline const char* read_text(const char* at, Text* text) noexcept nogil:
-    """The element at `at`; returns where the next one begins."""
+    """Reads the element at `at`; returns the start of the next one."""
     if <unsigned char> at[0] & 0xC0 == SHORT_TEXT:
         text.start, text.size = at + 1, at[0] & SHORT_MAX
         return at + 2 + text.size
@@ -25,7 +27,7 @@ cdef inline const char* read_text(const char* at, Text* text) noexcept nogil:
 
 
 cdef inline const char* read_number(const char* at, int64_t* number) noexcept nogil:
-    """The same of an integer."""
+    """Reads the integer at `at`; returns the start of the next element."""
     cdef const unsigned char* data = <const unsigned char*> at
     cdef uint64_t value = 0
     cdef int width, byte
@@ -45,7 +47,7 @@ cdef inline const char* read_number(const char* at, int64_t* number) noexcept no
 
 
 cdef inline const char* skip(const char* at) noexcept nogil:
-    """Where the next element begins."""
+    """The start of the next element."""
     cdef const unsigned char* data = <const unsigned char*> at
     cdef size_t body
     if data[0] < 0x80:

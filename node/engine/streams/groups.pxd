@@ -8,50 +8,50 @@ from node.engine.streams.names cimport Name, Names
 from node.engine.streams.value cimport Stream
 
 cdef enum:
-    NEVER_MS = -1  # when a consumer was last active that never was
-    NOT_KNOWN = -1  # how many entries a group has read, or has before it
+    NEVER_MS = -1  # `active_ms` of a consumer that was never active
+    NOT_KNOWN = -1  # for a group's `entries_read` or lag
 
 
 cdef struct Consumer:
     Name name
     int64_t seen_ms  # when it last tried to read or claim
-    int64_t active_ms  # when it last got anything
+    int64_t active_ms  # when it last received an entry
     Order pending  # IDs
 
 
 cdef struct Delivery:  # an entry that was delivered, and not acknowledged yet
     StreamId id
-    Consumer* consumer  # who got it last; NULL: it was given back, and is nobody's
-    int64_t time_ms  # when; 0 for one that was given back
-    int64_t count  # how often it was delivered in all
+    Consumer* consumer  # the owner; NULL if the entry was released (XNACK)
+    int64_t time_ms  # time of the last delivery; 0 if released
+    int64_t count  # total number of deliveries
 
 
 # See ages.pyx
 
 
-cdef struct Aged:  # a delivery in a group that keeps ages
+cdef struct Aged:  # a delivery in a group that tracks ages
     Delivery delivery
     uint64_t turn
 
 
 cdef struct Age:
-    StreamId place  # the time above the turn; of a delivery that was given back the turn alone
+    StreamId place  # sort key: time in the high half, turn in the low; only the turn if released
     StreamId id  # of the entry
 
 
 cdef struct Ages:
     Order order
-    uint64_t turns  # that there were
-    int64_t given_back  # how many deliveries are nobody's
+    uint64_t turns  # issued so far
+    int64_t given_back  # the number of released deliveries
 
 
 cdef struct Group:
     Name name
     StreamId last_id  # the last entry delivered
-    int64_t entries_read  # how many of all that were ever added that makes; NOT_KNOWN
+    int64_t entries_read  # entries ever added up to `last_id`, or NOT_KNOWN
     Names consumers
     Order pending  # deliveries
-    Ages* ages  # NULL while nobody needs them
+    Ages* ages  # NULL until a command needs them
 
 
 cdef Group* add_group(Stream* stream, const char* text, size_t size, StreamId last_id, int64_t entries_read) noexcept nogil

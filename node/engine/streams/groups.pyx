@@ -1,15 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Consumer groups: who read which entries of a stream, and which of them are not acknowledged yet.
+"""Consumer groups: which consumer read which entries of a stream, and which are not acknowledged yet.
 
-An entry that was delivered and not acknowledged is *pending*. The group has its delivery, and the consumer that got it last has its
-ID, each in the order of the IDs. Pending entries may have been deleted from the stream meanwhile. One that its consumer gave back
-(XNACK) is pending for nobody until it is claimed.
+An entry that was delivered but not acknowledged is *pending*. The group stores its `Delivery`, and the
+consumer that got it last stores its ID, both sorted by ID. A pending entry may have been deleted from the
+stream since. An entry released with XNACK stays pending, without an owner, until it is claimed.
 
-Who refers to an entry is not stored with it: each group is asked, which looks among its pending entries for the ID.
+An entry does not store which groups refer to it. To find out, each group's pending entries are searched.
 
-How many entries a group has read, and so how many wait for it (its *lag*), is counted while that is exact. An entry deleted in what
-is still ahead of the group makes the count uncertain; where the group stands at a place whose number is certain (before the first
-entry, at it, at the last), it becomes known again.
+A group counts the entries it has read, which gives the number still waiting for it (its *lag*), as long as
+the count is exact. Deleting an entry that the group has not read yet makes the count unknown. It becomes
+known again at a position whose number is certain: before the first entry, at the first, or at the last.
 
 Source: https://redis.io/docs/data-types/streams/, "Consumer groups"; t_stream.c of Redis 7.4 for counting.
 """
@@ -25,14 +25,14 @@ from node.engine.streams.order cimport (
 )
 
 cdef enum:
-    CLOSED_ENTRIES = 1000  # pending ones, consumers and groups that are freed at a time
+    CLOSED_ENTRIES = 1000  # pending entries, consumers and groups freed per step
 
 
 # Groups and consumers
 
 
 cdef Group* add_group(Stream* stream, const char* text, size_t size, StreamId last_id, int64_t entries_read) noexcept nogil:
-    """A new group; NULL when there is one of this name."""
+    """Adds a group; NULL if the name already exists."""
     cdef Group* group = <Group*> add_name(&stream.groups, text, size, sizeof(Group))
     if group != NULL:
         group.last_id, group.entries_read = last_id, entries_read
@@ -59,7 +59,7 @@ cdef void _free_group(Group* group) noexcept nogil:
 
 
 cdef bint remove_group(Stream* stream, const char* text, size_t size) noexcept nogil:
-    """False when there is none."""
+    """Removes a group; False if it does not exist."""
     cdef Group* group = <Group*> take_name(&stream.groups, text, size)
     if group == NULL:
         return False
@@ -68,7 +68,7 @@ cdef bint remove_group(Stream* stream, const char* text, size_t size) noexcept n
 
 
 cdef Consumer* add_consumer(Group* group, const char* text, size_t size, int64_t now_ms) noexcept nogil:
-    """A new consumer; NULL when there is one of this name."""
+    """Adds a consumer; NULL if the name already exists."""
     cdef Consumer* consumer = <Consumer*> add_name(&group.consumers, text, size, sizeof(Consumer))
     if consumer != NULL:
         consumer.seen_ms, consumer.active_ms = now_ms, NEVER_MS
@@ -77,7 +77,7 @@ cdef Consumer* add_consumer(Group* group, const char* text, size_t size, int64_t
 
 
 cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexcept nogil:
-    """Removes a consumer and forgets its deliveries; returns how many, -1 when there is no such one."""
+    """Removes a consumer and its pending entries; returns how many, or -1 if it does not exist."""
     cdef Consumer* consumer = <Consumer*> take_name(&group.consumers, text, size)
     cdef int64_t forgotten
     cdef StreamId id
@@ -100,7 +100,7 @@ cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexce
 
 
 cdef Delivery* add_delivery(Group* group, StreamId id, Consumer* consumer, int64_t time_ms, int64_t count) noexcept nogil:
-    """An entry that was not pending is."""
+    """Makes an entry pending. It must not be pending already."""
     cdef Delivery* delivery = <Delivery*> add_to(&group.pending, id)
     delivery.consumer, delivery.time_ms, delivery.count = consumer, time_ms, count
     if consumer != NULL:
@@ -110,7 +110,7 @@ cdef Delivery* add_delivery(Group* group, StreamId id, Consumer* consumer, int64
 
 
 cdef Delivery* deliver(Group* group, StreamId id, Consumer* consumer, int64_t now_ms) noexcept nogil:
-    """Notes that `consumer` gets an entry for the first time; a delivery to another becomes its own."""
+    """Records a first delivery to `consumer`. If the entry is already pending, `consumer` takes it over."""
     cdef Delivery* delivery = <Delivery*> look_up(&group.pending, id)
     if delivery == NULL:
         return add_delivery(group, id, consumer, now_ms, 1)
@@ -120,8 +120,9 @@ cdef Delivery* deliver(Group* group, StreamId id, Consumer* consumer, int64_t no
 
 
 cdef void hand_over(Group* group, Delivery* delivery, Consumer* consumer, int64_t time_ms) noexcept nogil:
-    """A pending entry gets another owner, or none, and the time of its last delivery. Only a group that keeps ages can have
-    entries without an owner.
+    """Sets a pending entry's owner and the time of its last delivery.
+
+    `consumer` may be NULL only in a group that tracks ages.
     """
     drop_age(group, delivery)
     if delivery.consumer != consumer:
@@ -135,7 +136,7 @@ cdef void hand_over(Group* group, Delivery* delivery, Consumer* consumer, int64_
 
 
 cdef bint acknowledge(Group* group, StreamId id) noexcept nogil:
-    """Whether the entry was pending; it is no longer."""
+    """Removes an entry from the pending entries; returns whether it was pending."""
     cdef const Delivery* delivery = <const Delivery*> look_up(&group.pending, id)
     if delivery == NULL:
         return False
@@ -146,11 +147,11 @@ cdef bint acknowledge(Group* group, StreamId id) noexcept nogil:
     return True
 
 
-# Who refers to an entry
+# References to entries
 
 
 cdef bint is_referred_to(const Names* groups, StreamId id) noexcept nogil:
-    """Whether a group has yet to get the entry, or has it pending."""
+    """Whether any group has not read the entry yet, or has it pending."""
     cdef const Group* group
     cdef uint32_t at
     for at in range(groups.count):
@@ -175,7 +176,7 @@ cdef StreamId next_pending(const Names* groups, StreamId low) noexcept nogil:
 
 
 cdef StreamId delivered_to_all(const Names* groups) noexcept nogil:
-    """Up to where every group has got the entries."""
+    """The ID up to which every group has read."""
     cdef StreamId last = LAST_ID
     cdef uint32_t at
     for at in range(groups.count):
@@ -187,12 +188,12 @@ cdef StreamId delivered_to_all(const Names* groups) noexcept nogil:
 
 
 cdef inline bint _goes_on_from(const Stream* stream, StreamId id) noexcept nogil:
-    """Whether the stream certainly holds every entry that was added behind `id`."""
+    """Whether the stream is certain to still hold every entry added after `id`."""
     return stream.length > 0 and stream.first_id <= id and stream.max_deleted_id < id
 
 
 cdef void advance(const Stream* stream, Group* group, StreamId id) noexcept nogil:
-    """Notes that an entry behind the group's last one is delivered to it."""
+    """Moves the group's position forward to `id`, an entry that is being delivered."""
     if group.entries_read != NOT_KNOWN and _goes_on_from(stream, group.last_id):
         group.entries_read += group.entries_read < INT64_MAX
     elif stream.entries_added:
@@ -201,9 +202,9 @@ cdef void advance(const Stream* stream, Group* group, StreamId id) noexcept nogi
 
 
 cdef int64_t lag_of(const Stream* stream, const Group* group) noexcept nogil:
-    """How many entries wait to be delivered to a group; NOT_KNOWN when that cannot be told.
+    """The number of entries not yet delivered to a group; NOT_KNOWN if it cannot be determined.
 
-    As in Redis 7.4: before, what was deleted or trimmed unread counted for ever.
+    Follows Redis 7.4. Earlier versions kept counting entries that were deleted or trimmed unread.
     """
     cdef int64_t read
     if not stream.length:
@@ -215,7 +216,7 @@ cdef int64_t lag_of(const Stream* stream, const Group* group) noexcept nogil:
 
 
 cdef int64_t entries_up_to(const Stream* stream, StreamId id) noexcept nogil:
-    """How many entries were ever added with IDs up to `id`; NOT_KNOWN when that cannot be told."""
+    """The number of entries ever added with IDs up to `id`; NOT_KNOWN if it cannot be determined."""
     if not stream.entries_added:
         return 0
     if id == stream.last_id or (not stream.length and id < stream.last_id):
@@ -230,7 +231,7 @@ cdef int64_t entries_up_to(const Stream* stream, StreamId id) noexcept nogil:
     return NOT_KNOWN
 
 
-# Whole
+# Copying, freeing, memory usage
 
 
 cdef void _copy_group(const Group* group, Group* other) noexcept nogil:
@@ -257,7 +258,7 @@ cdef void _copy_group(const Group* group, Group* other) noexcept nogil:
 
 
 cdef void copy_groups(const Names* groups, Names* others) noexcept nogil:
-    """Makes others with the same consumers and deliveries."""
+    """Copies the groups, with their consumers and deliveries, into `others`."""
     cdef const Group* group
     cdef Stream holder
     cdef uint32_t at
@@ -270,7 +271,7 @@ cdef void copy_groups(const Names* groups, Names* others) noexcept nogil:
 
 
 cdef bint close_some_groups(Names* groups) noexcept nogil:
-    """Frees some, the last ones first; False when nothing is left."""
+    """Frees a batch of groups, starting with the last; False when none are left."""
     cdef uint64_t freed = 0
     cdef Group* group
     while groups.count and freed < CLOSED_ENTRIES:
@@ -286,7 +287,7 @@ cdef bint close_some_groups(Names* groups) noexcept nogil:
 
 
 cdef size_t groups_bytes(const Names* groups) noexcept nogil:
-    """The memory they take."""
+    """The memory used by the groups."""
     cdef size_t total = groups.room * sizeof(Name*)
     cdef const Group* group
     cdef const Consumer* consumer

@@ -12,7 +12,7 @@ cdef extern from *:
     #define SHOAL_LAST_ID (~(shoal_stream_id) 0)
     """
     ctypedef unsigned long long StreamId "shoal_stream_id"
-    StreamId LAST_ID "SHOAL_LAST_ID"  # the greatest there can be
+    StreamId LAST_ID "SHOAL_LAST_ID"  # the highest possible ID
 
 
 cdef enum:

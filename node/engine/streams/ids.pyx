@@ -1,9 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""IDs of stream entries as clients write them.
+"""Parses the IDs of stream entries.
 
-An ID is one number, the milliseconds above the sequence, so IDs compare as they are ordered, and the next one is one more.
+An ID is one number, with the milliseconds in the high half and the sequence in the low half. So IDs compare
+as numbers, and adding one gives the next ID.
 
-Source: https://redis.io/docs/data-types/streams/, "Entry IDs"; streamGenericParseIDOrReply of Redis 7.2 for what else it takes.
+Source: https://redis.io/docs/data-types/streams/, "Entry IDs"; streamGenericParseIDOrReply of Redis 7.2 for
+the other accepted forms.
 """
 
 from libc.stdint cimport uint64_t
@@ -14,7 +16,7 @@ cdef enum:
 
 
 cdef bint _parse_unsigned(const char* text, size_t size, uint64_t* number) noexcept nogil:
-    """An unsigned integer as C's strtoull reads it, which is what Redis takes for one; a plain negative one is none."""
+    """Parses an unsigned integer as Redis does, like C's strtoull. Rejects a plain negative number."""
     cdef uint64_t value = 0
     cdef size_t at = 0, first
     cdef bint negative = False
@@ -36,7 +38,7 @@ cdef bint _parse_unsigned(const char* text, size_t size, uint64_t* number) noexc
 
 
 cdef bint parse_id(const char* text, size_t size, uint64_t missing_seq, StreamId* id) noexcept nogil:
-    """Whether it is `<ms>-<seq>`, or `<ms>`, which then has the sequence `missing_seq`."""
+    """Parses `<ms>-<seq>`, or `<ms>` with the sequence `missing_seq`; False if the text is neither."""
     cdef const char* end = <const char*> memchr(text, 0, size)
     cdef const char* dash
     cdef uint64_t ms, seq = missing_seq
@@ -56,7 +58,7 @@ cdef bint parse_id(const char* text, size_t size, uint64_t missing_seq, StreamId
 
 
 cdef bint parse_ms(const char* text, size_t size, uint64_t* ms) noexcept nogil:
-    """Whether it is `<ms>-*`, an ID whose sequence is to be found."""
+    """Parses `<ms>-*`, an ID whose sequence the server chooses; False for any other text."""
     return (
         2 < size <= TEXT_BYTES_MAX
         and text[size - 2] == c"-"

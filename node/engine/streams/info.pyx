@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""XINFO: what is inside a stream, its groups and their consumers.
+"""XINFO: reports on a stream, its groups and their consumers.
 
 Source: the pages of its subcommands; t_stream.c of Redis 7.4.
 """
@@ -31,7 +31,7 @@ cdef enum:
 
 
 cdef Stream* _read_stream(Request request, Key* key) noexcept nogil:
-    """The stream at the key; NULL when the request is refused because there is none."""
+    """Looks up the stream; refuses the request and returns NULL if it is missing."""
     if read_stream(request, key, 2) == FOUND:
         return stream_of(key.record)
     request.refuse(b"ERR no such key")
@@ -58,7 +58,7 @@ cdef inline void _number(Request request, const char* name, int64_t number) noex
 
 
 cdef inline void _count(Request request, const char* name, int64_t count) noexcept nogil:
-    """A count that may not be known."""
+    """Replies with a count, or null if it is unknown."""
     if count == NOT_KNOWN:
         _name(request, name)
         request.reply_null()
@@ -81,7 +81,7 @@ cdef void _position(Request request, const Stream* stream, const Group* group) n
 
 
 cdef int64_t _radix_nodes(Stream* stream) noexcept nogil:
-    """The same as `_count_radix`, of which the last result is kept."""
+    """`_count_radix`, cached. Stream nodes are only added at the end, so count and end IDs identify them."""
     cdef const Order* nodes = &stream.nodes
     cdef Radix* radix = &stream.radix
     cdef Place place
@@ -96,12 +96,12 @@ cdef int64_t _radix_nodes(Stream* stream) noexcept nogil:
 
 
 cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
-    """How many nodes the radix tree has in which Redis keeps the nodes of a stream by their first IDs.
+    """The number of nodes in the radix tree that Redis would use to index the stream's nodes by first ID.
 
-    A tree over keys of equal length has a node for each key, one for each place where keys part, and one for each stretch without
-    a parting.
+    A tree over keys of equal length has one node per key, one per branching point, and one per stretch
+    without a branch.
     """
-    cdef int[KEY_BYTES + 1] above  # the forks on the way to the key, the deepest last, as bytes before them
+    cdef int[KEY_BYTES + 1] above  # byte offsets of the branches on the path to the key, deepest last
     cdef int depth = 0, fork, before = -1, gone, over
     cdef int64_t count = nodes.count
     cdef StreamId last, id
@@ -130,7 +130,7 @@ cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
 
 
 cdef int _common_bytes(StreamId one, StreamId other) noexcept nogil:
-    """With how many bytes both begin; they differ."""
+    """The length in bytes of the common prefix of two IDs, which must differ."""
     cdef uint64_t difference = ms_of(one) ^ ms_of(other)
     cdef int common = 0
     if not difference:
@@ -174,7 +174,7 @@ cdef int stream_(Request request) noexcept nogil:
 
 
 cdef void _reply_producers(Request request, const Producers* producers) noexcept nogil:
-    """A stream without any has the settings that it would get."""
+    """Replies with the IDMP fields. A stream without producers reports the settings that it would get."""
     cdef const Limits* limits = &request.db.small
     cdef int64_t names = 0, sent = 0
     if producers != NULL:
@@ -240,7 +240,7 @@ cdef void _reply_consumer(Request request, const Group* group, const Consumer* c
 
 
 cdef void _reply_pending(Request request, const Group* group, const Consumer* consumer, int64_t most) noexcept nogil:
-    """The first entries that are pending for a consumer, NULL: in the group."""
+    """Replies with the first `most` pending entries of a consumer, or of the group if `consumer` is NULL."""
     cdef const Order* pending = &group.pending if consumer == NULL else &consumer.pending
     cdef const Delivery* delivery
     cdef Place place
@@ -308,7 +308,7 @@ cdef int consumers(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0", "keys": [key_at(2, RO | ACCESS)]}

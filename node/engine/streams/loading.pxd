@@ -1,6 +1,6 @@
 """Streams from RDB files: see loading.pyx."""
 
-cdef enum:  # codes of the type, by its versions
+cdef enum:  # RDB type codes, one per format version
     STREAM_1 = 15
     STREAM_2 = 19
     STREAM_3 = 21

@@ -1,1 +1,1 @@
-"""Streams from RDB files; whoever imports it can read them."""
+"""Loads streams from RDB files. Importing this module registers the loader."""

@@ -1,17 +1,20 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Streams from RDB files and DUMP payloads, in steps of less than a millisecond.
+"""Loads streams from RDB files and DUMP payloads, in steps of less than a millisecond.
 
-A node is its base as 16 bytes and its listpack, as it is in memory. Then length, IDs and counts of the stream, then the groups, each
-with its pending entries and its consumers, each of those with the IDs that are pending there. Version 2 (Redis 7.0) added what lag
-is worked out from, version 3 (7.2) when a consumer was last active, version 4 (8.6) which entries producers have added already, by
-IDs of their own, and version 5 (8.8) which pending entries a consumer gave back with XNACK. saving.pyx writes version 2.
+The nodes come first, each as a 16-byte base ID and its listpack, as in memory. The stream's length, IDs and
+counters follow, then the groups. Each group has its pending entries and its consumers, and each consumer the
+IDs of its pending entries. Later versions added:
 
-Entries given back pend for nobody in Redis 8.8, which shows an empty name in place of the consumer's. Here they pend for a consumer
-of that name, so that XCLAIM and XAUTOCLAIM hand them on. The IDs of producers are passed over: they serve only XADD's IDMP, and
-expire after seconds.
+    2 (Redis 7.0)   the counters from which lag is computed
+    3 (7.2)         when a consumer was last active
+    4 (8.6)         producers' idempotent IDs, for XADD's IDMP
+    5 (8.8)         which pending entries were released with XNACK
 
-What is read holds the invariants of a stream, or is refused. Counts that can be worked out from the entries are: Redis takes them as
-they are told, and there are files of real servers in which they are wrong.
+saving.pyx writes version 2 unless the stream needs a later one. Released entries have no owner, as in Redis
+8.8, which shows an empty consumer name for them.
+
+Data that violates a stream's invariants is refused. Counts are recomputed from the entries where possible:
+Redis trusts the stored counts, and some files from real servers have wrong ones.
 
 Source: rdb.c of Redis 7.2; t_stream.c, the comments in streamAppendItem; payloads that redis-server 8.8 dumped.
 """
@@ -45,7 +48,7 @@ cdef enum:
     ID_BYTES = 16
     ELEMENTS_UNKNOWN = 0xFFFF
 
-    # What comes next
+    # Phases: what is read next
     NODES = 0
     GROUPS = 1
     DELIVERIES = 2
@@ -56,9 +59,9 @@ cdef enum:
     SENT = 7  # by a producer
     DONE = 8
 
-    LISTED = -2  # in place of its time, a delivery that was read among those given back
+    LISTED = -2  # in a delivery's `time_ms`: it was listed among the released entries
 
-    # As node.config.table has them; a stream of Redis has settings even if no producer ever named itself
+    # As in node.config.table. A Redis stream has these settings even if it never had a producer.
     DURATION_S_USUAL = 100
     DURATION_S_MAX = 86400
     SENT_USUAL = 100
@@ -82,7 +85,7 @@ cdef bint _read_id(Input* data, StreamId* id) noexcept nogil:
 
 
 cdef bint _take_id(Input* data, StreamId* id) noexcept nogil:
-    """Of 16 bytes."""
+    """Reads an ID stored as 16 raw bytes."""
     if not has(data, ID_BYTES):
         return False
     id[0] = make_id(big_endian(data.at, 8), big_endian(data.at + 8, 8))
@@ -119,7 +122,7 @@ cdef inline const char* _check_number(const char* at, const char* end, int64_t* 
 
 
 cdef const char* _check_texts(const char* at, const char* end, int64_t count, int64_t* elements) noexcept nogil:
-    """Passes over so many elements; NULL when there are fewer."""
+    """Skips `count` elements; NULL if there are fewer."""
     cdef Text text
     elements[0] += count
     while count > 0 and at != NULL:
@@ -129,8 +132,9 @@ cdef const char* _check_texts(const char* at, const char* end, int64_t count, in
 
 
 cdef bint _look_through(Node* node, StreamId* last) noexcept nogil:
-    """Whether the listpack of a node is one, with entries in the order of their IDs. Finds how many are there, the first one, and
-    the last ID.
+    """Whether the node's listpack is valid and its entries are sorted by ID.
+
+    Also sets the node's counts and `first` offset, and stores its last ID in `last`.
     """
     cdef const char* end = node.pack + node.size - 1
     cdef const char* at = node.pack + HEADER_BYTES
@@ -232,9 +236,10 @@ cdef bint _skip_producers(Input* data) noexcept nogil:
 
 
 cdef bint _is_whole(int version, Input data, uint64_t* missing) noexcept nogil:
-    """Whether a stream is there to its end, as far as lengths tell; else `missing` bytes more are needed.
+    """Whether the whole stream has arrived, judging by its lengths. If not, sets the bytes still `missing`.
 
-    That is found out in no time, and a long one comes in many pieces: it would be read from its start again and again.
+    This check is cheap. Without it, a long stream that arrives in many pieces would be parsed from its start
+    for each piece.
     """
     cdef uint64_t count
     data.missing = 0
@@ -249,15 +254,15 @@ cdef bint _is_whole(int version, Input data, uint64_t* missing) noexcept nogil:
 
 
 cdef struct Reader:  # a stream that is being read
-    Value head  # of a type of its own, so that who gives it up frees all of it
+    Value head  # has its own type, so that releasing an abandoned reader frees everything
     Stream* stream
     Input input
     Buffer unpacked
-    Buffer given_back  # IDs of the group's entries that are nobody's
+    Buffer given_back  # IDs of the group's released entries
     Buffer name  # of the producer
     int version
     int phase
-    uint64_t groups, consumers, producers, left  # that are still to be read; the last of what the phase is about
+    uint64_t groups, consumers, producers, left  # still to be read; `left`: items of the current phase
     Group* group
     Consumer* consumer
 
@@ -311,7 +316,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
 
 
 cdef bint _read(Reader* reader) noexcept nogil:
-    """Whether there is more to read."""
+    """Reads one step; returns whether there is more to read."""
     cdef const unsigned char* start = reader.input.at
     cdef int parts = 0
     while reader.phase != DONE and parts < STEP_PARTS and reader.input.at < start + STEP_BYTES:
@@ -322,7 +327,7 @@ cdef bint _read(Reader* reader) noexcept nogil:
 
 
 cdef bint _read_one(Reader* reader) noexcept nogil:
-    """The next of what the phase is about."""
+    """Reads the next item of the current phase."""
     reader.left -= 1
     if reader.phase == NODES:
         return _read_node(reader)
@@ -340,7 +345,7 @@ cdef bint _read_one(Reader* reader) noexcept nogil:
 
 
 cdef bint _end_phase(Reader* reader) noexcept nogil:
-    """Reads what is behind the last of them."""
+    """Reads what follows the phase's last item, and moves on to the next phase."""
     if reader.phase == NODES:
         reader.phase = GROUPS
         return _read_counts(reader)
@@ -368,7 +373,7 @@ cdef bint _end_phase(Reader* reader) noexcept nogil:
 
 
 cdef bint _read_node(Reader* reader) noexcept nogil:
-    """Adds a node to the stream, unless all its entries are removed ones."""
+    """Reads a node and adds it to the stream, unless all its entries are removed."""
     cdef Stream* stream = reader.stream
     cdef Text text
     cdef Node node
@@ -416,7 +421,7 @@ cdef bint _read_counts(Reader* reader) noexcept nogil:
     find_first(stream)
     stream.entries_added = stream.length
     if reader.version > 1 and not (
-        _read_id(&reader.input, &id)  # the first entry: known
+        _read_id(&reader.input, &id)  # the first entry's ID, which is already known
         and _read_id(&reader.input, &stream.max_deleted_id)
         and _read_count(&reader.input, &stream.entries_added)
     ):
@@ -473,7 +478,7 @@ cdef bint _read_consumer(Reader* reader) noexcept nogil:
 
 
 cdef bint _read_owned(Reader* reader) noexcept nogil:
-    """The ID of an entry that is pending for the consumer."""
+    """Reads the ID of one of the consumer's pending entries."""
     cdef StreamId id
     cdef Delivery* delivery
     if not _take_id(&reader.input, &id):
@@ -487,7 +492,7 @@ cdef bint _read_owned(Reader* reader) noexcept nogil:
 
 
 cdef bint _read_given_back(Reader* reader) noexcept nogil:
-    """The ID of a pending entry that is nobody's."""
+    """Reads the ID of a released entry."""
     cdef StreamId id
     cdef Delivery* delivery
     if not _take_id(&reader.input, &id):
@@ -501,7 +506,7 @@ cdef bint _read_given_back(Reader* reader) noexcept nogil:
 
 
 cdef void _end_group(Reader* reader) noexcept nogil:
-    """What pends for nobody goes, unless it was given back: no server makes such entries."""
+    """Drops pending entries that have no owner and were not released. No server creates such entries."""
     cdef Order* pending = &reader.group.pending
     cdef uint64_t known = reader.given_back.size // sizeof(StreamId)
     cdef uint32_t at
@@ -532,7 +537,7 @@ cdef void _end_group(Reader* reader) noexcept nogil:
 
 
 cdef bint _read_settings(Reader* reader) noexcept nogil:
-    """For how many seconds IDs are kept, how many of a producer, and how many producers follow."""
+    """Reads how many seconds IDs are kept, how many per producer, and how many producers follow."""
     cdef uint64_t duration_s, most
     if not (
         read_length(&reader.input, &duration_s) and read_length(&reader.input, &most)
@@ -566,7 +571,7 @@ cdef bint _read_sent(Reader* reader) noexcept nogil:
 
 
 cdef bint _end_producers(Reader* reader) noexcept nogil:
-    """How many IDs there ever were, and how many of them came again."""
+    """Reads the totals of IDs added and of duplicates."""
     cdef int64_t added, duplicates
     if not _read_count(&reader.input, &added) or not _read_count(&reader.input, &duplicates):
         return False

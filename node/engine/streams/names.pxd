@@ -1,14 +1,14 @@
-"""Things by their names: see names.pyx."""
+"""A container sorted by name: see names.pyx."""
 
 from libc.stdint cimport uint32_t
 
 
-cdef struct Name:  # what such a thing begins with
+cdef struct Name:  # the first field of every item
     const char* text
     size_t size
 
 
-cdef struct Names:  # in the order of the names; zeros: none
+cdef struct Names:  # sorted by name; a zeroed struct is empty
     Name** items
     uint32_t count, room
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Groups by their names, and their consumers: mostly a few, told in the order of their names."""
+"""Groups and consumers by name. There are usually few, and replies list them sorted by name."""
 
 from libc.stdint cimport uint32_t
 from libc.string cimport memcmp, memcpy, memmove
@@ -8,7 +8,7 @@ from node.engine.memory cimport allocate, resized
 
 
 cdef uint32_t _place_of(const Names* names, const char* text, size_t size, bint* is_there) noexcept nogil:
-    """Where a name stands, or would stand."""
+    """The index of a name, or the index at which it would be inserted."""
     cdef uint32_t low = 0, high = names.count, middle
     cdef const Name* name
     cdef int order
@@ -28,14 +28,14 @@ cdef uint32_t _place_of(const Names* names, const char* text, size_t size, bint*
 
 
 cdef void* find_name(const Names* names, const char* text, size_t size) noexcept nogil:
-    """What has this name, NULL when there is none."""
+    """The item with this name; NULL if there is none."""
     cdef bint is_there
     cdef uint32_t place = _place_of(names, text, size, &is_there)
     return names.items[place] if is_there else NULL
 
 
 cdef Name* add_name(Names* names, const char* text, size_t size, size_t bytes) noexcept nogil:
-    """Makes a thing of so many bytes, the name included, whose name is not there; NULL when it is."""
+    """Allocates and inserts an item of `bytes` bytes, followed by its name; NULL if the name exists."""
     cdef bint is_there
     cdef uint32_t place = _place_of(names, text, size, &is_there)
     cdef Name* made
@@ -54,7 +54,7 @@ cdef Name* add_name(Names* names, const char* text, size_t size, size_t bytes) n
 
 
 cdef void* take_name(Names* names, const char* text, size_t size) noexcept nogil:
-    """Takes out what has this name, which is the caller's to free; NULL when there is none."""
+    """Removes and returns the item with this name, for the caller to free; NULL if there is none."""
     cdef bint is_there
     cdef uint32_t place = _place_of(names, text, size, &is_there)
     cdef Name* taken

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Streams for Python code, which reads them to tell of them and to write commands that make the same."""
+"""Streams for Python code, which reads them to report on them and to write commands that recreate them."""
 
 from collections import namedtuple
 
@@ -32,13 +32,13 @@ Producers = namedtuple("Producers", ("duration_s", "most", "added", "duplicates"
 
 
 def format_id(StreamId id):
-    """As clients see it."""
+    """Formats an ID as clients see it."""
     cdef char[ID_TEXT_BYTES] text
     return PyBytes_FromStringAndSize(text, write_id(text, id))
 
 
 cdef list _items(const Cursor* cursor, const Entry* entry):
-    """Fields and values by turns."""
+    """The entry's fields and values, alternating."""
     cdef const char* field = cursor.fields
     cdef const char* item = entry.items
     cdef int64_t at
@@ -72,7 +72,7 @@ cdef inline object _known(int64_t count):
 
 
 cdef list _given_back(const GroupValue* group):
-    """The IDs of entries that are nobody's, in the order in which they were given back."""
+    """The IDs of released entries, in the order of their release."""
     cdef Place place
     cdef list ids = []
     to_first(&place)
@@ -102,7 +102,7 @@ cdef object _group(const Value* stream, const GroupValue* group):
 
 
 cdef class Stream(Held):
-    """Entries in the order of their IDs, each the milliseconds shifted by 64 bits and the sequence."""
+    """Entries sorted by ID. An ID is the integer `milliseconds << 64 | sequence`."""
 
     def entries(self, StreamId low=0, high=None, count=None):
         """The entries with IDs from `low` to `high`, no more than `count`."""
@@ -124,27 +124,27 @@ cdef class Stream(Held):
 
     @property
     def first_id(self):
-        """That of the first entry, 0 when there is none."""
+        """The ID of the first entry; 0 if the stream is empty."""
         return stream_of(self.record).first_id
 
     @property
     def last_id(self):
-        """The greatest there ever was."""
+        """The highest ID the stream has ever had."""
         return stream_of(self.record).last_id
 
     @property
     def max_deleted_id(self):
-        """The greatest that was deleted by name."""
+        """The highest ID deleted explicitly, not by trimming."""
         return stream_of(self.record).max_deleted_id
 
     @property
     def entries_added(self):
-        """How many there ever were."""
+        """The number of entries ever added."""
         return stream_of(self.record).entries_added
 
     @property
     def groups(self):
-        """The consumer groups by their names, as they are now."""
+        """A snapshot of the consumer groups, by name."""
         cdef const Value* stream = stream_of(self.record)
         cdef uint32_t at
         return {
@@ -154,7 +154,7 @@ cdef class Stream(Held):
 
     @property
     def producers(self):
-        """What producers have added by IDs of their own, the oldest first; None while none has named itself."""
+        """The producers' idempotent IDs, oldest first; None if the stream has no producer state."""
         cdef const ProducersValue* producers = stream_of(self.record).producers
         cdef const Sent* one
         cdef uint32_t at

@@ -1,4 +1,4 @@
-"""Things in the order of their stream IDs: see order.pyx."""
+"""A container sorted by stream ID: see order.pyx."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
@@ -6,19 +6,19 @@ from node.engine.streams.ids cimport StreamId
 
 
 cdef struct Chunk:
-    StreamId low  # not above any of its entries, and above all before them
+    StreamId low  # at most the chunk's first ID, and above all IDs in earlier chunks
     char* memory
-    uint16_t first, count, room  # `first` places stand empty before the entries
+    uint16_t first, count, room  # `first`: unused slots before the entries; `room`: capacity
 
 
 cdef struct Order:
     Chunk* chunks
-    uint32_t size, room  # of chunks
+    uint32_t size, room  # number and capacity of `chunks`
     uint64_t count  # of entries
-    uint32_t width  # bytes of an entry, which begins with its ID
+    uint32_t width  # bytes per entry; an entry starts with its ID
 
 
-cdef struct Place:  # of an entry, or behind the last one
+cdef struct Place:  # the position of an entry, or the end
     uint32_t chunk, at
 
 
@@ -29,13 +29,13 @@ cdef inline void open_order(Order* order, uint32_t width) noexcept nogil:
 
 
 cdef inline void* entry_at(const Order* order, const Place* place) noexcept nogil:
-    """NULL behind the last one. It holds until the order changes."""
+    """The entry at `place`; NULL at the end. The pointer is valid until the order changes."""
     cdef const Chunk* chunk = &order.chunks[place.chunk]
     return NULL if place.chunk >= order.size else chunk.memory + (chunk.first + place.at) * order.width
 
 
 cdef inline void move_on(const Order* order, Place* place) noexcept nogil:
-    """To the next entry."""
+    """Moves `place` to the next entry."""
     place.at += 1
     if place.at == order.chunks[place.chunk].count:
         place.chunk += 1
@@ -43,7 +43,7 @@ cdef inline void move_on(const Order* order, Place* place) noexcept nogil:
 
 
 cdef inline bint move_back(const Order* order, Place* place) noexcept nogil:
-    """To the one before; False when there is none."""
+    """Moves `place` to the previous entry; False if there is none."""
     if not place.at:
         if not place.chunk:
             return False
@@ -58,7 +58,7 @@ cdef inline void to_first(Place* place) noexcept nogil:
 
 
 cdef inline void* last_entry(const Order* order) noexcept nogil:
-    """NULL when there is none."""
+    """The last entry; NULL if the order is empty."""
     cdef const Chunk* chunk
     if not order.size:
         return NULL

@@ -1,8 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Things in the order of their stream IDs: the nodes of a stream, what is pending in a group and for a consumer.
+"""A container sorted by stream ID, for a stream's nodes and the pending entries of groups and consumers.
 
-Entries stand in chunks of some hundred. New ones mostly go behind the last, old ones mostly go from the front, and either costs
-nothing; elsewhere those on the shorter side move. A chunk without entries is dropped, two small neighbours are joined.
+Entries are stored in chunks of a few hundred. Most are added at the end and removed from the front, and
+neither moves any others. Elsewhere, the entries on the shorter side move. An empty chunk is freed, and two
+small neighbours are merged.
 """
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
@@ -15,7 +16,7 @@ cdef enum:
     CHUNK_ENTRIES = 256
     HALF_ENTRIES = 128
     JOIN_BELOW = 64
-    FIRST_ENTRIES = 2  # room of the first chunk; it grows
+    FIRST_ENTRIES = 2  # initial capacity of the first chunk
     BLOCK_BYTES = 8  # what the allocator adds to a block
 
 
@@ -24,7 +25,7 @@ cdef inline char* _entries(const Order* order, const Chunk* chunk) noexcept nogi
 
 
 cdef inline uint32_t _chunk_for(const Order* order, StreamId id) noexcept nogil:
-    """The last one that begins at or below an ID, else the first one."""
+    """The last chunk that starts at or below `id`, or else the first chunk."""
     cdef uint32_t low = 0, high = order.size - 1, middle
     if order.chunks[high].low <= id:
         return high
@@ -53,7 +54,7 @@ cdef inline uint32_t _place_in(const Order* order, const Chunk* chunk, StreamId 
 
 
 cdef void seek(const Order* order, StreamId id, Place* place) noexcept nogil:
-    """Where the first entry with this ID or a greater one is; behind the last one when there is none."""
+    """Sets `place` to the first entry whose ID is at least `id`, or to the end if there is none."""
     place.chunk = place.at = 0
     if not order.size:
         return
@@ -65,7 +66,7 @@ cdef void seek(const Order* order, StreamId id, Place* place) noexcept nogil:
 
 
 cdef void* look_up(const Order* order, StreamId id) noexcept nogil:
-    """The entry of an ID, NULL when there is none."""
+    """The entry with this ID; NULL if there is none."""
     cdef Place place
     cdef void* entry
     seek(order, id, &place)
@@ -74,7 +75,7 @@ cdef void* look_up(const Order* order, StreamId id) noexcept nogil:
 
 
 cdef void* add_to(Order* order, StreamId id) noexcept nogil:
-    """Makes room for an entry whose ID is not there, and returns it; all but the ID is yet to be written."""
+    """Inserts and returns an entry for `id`, which must be new. The caller fills in all but the ID."""
     cdef uint32_t index = 0, at
     cdef Chunk* chunk
     cdef char* entry
@@ -104,7 +105,7 @@ cdef void* add_to(Order* order, StreamId id) noexcept nogil:
 
 
 cdef bint take_from(Order* order, StreamId id) noexcept nogil:
-    """Removes the entry of an ID; False when there is none."""
+    """Removes the entry with this ID; False if there is none."""
     cdef uint32_t index, at, width = order.width
     cdef Chunk* chunk
     cdef char* entries
@@ -129,7 +130,7 @@ cdef bint take_from(Order* order, StreamId id) noexcept nogil:
 
 
 cdef void take_first(Order* order, uint64_t count) noexcept nogil:
-    """Removes the first entries, which are there."""
+    """Removes the first `count` entries, which must exist."""
     cdef uint32_t whole = 0
     order.count -= count
     while count and count >= order.chunks[whole].count:
@@ -145,7 +146,7 @@ cdef void take_first(Order* order, uint64_t count) noexcept nogil:
 
 
 cdef void copy_order(const Order* order, Order* other) noexcept nogil:
-    """Makes another with the same entries."""
+    """Initialises `other` as a copy of `order`."""
     cdef uint32_t at
     cdef const Chunk* chunk
     other[0] = order[0]
@@ -160,7 +161,7 @@ cdef void copy_order(const Order* order, Order* other) noexcept nogil:
 
 
 cdef void close_last(Order* order) noexcept nogil:
-    """Frees the last chunk of an order that is only to be closed."""
+    """Frees the last chunk. Only for an order that is being closed."""
     order.size -= 1
     free(order.chunks[order.size].memory)
 
@@ -173,7 +174,7 @@ cdef void close_order(Order* order) noexcept nogil:
 
 
 cdef size_t order_bytes(const Order* order) noexcept nogil:
-    """The memory it takes, without what its entries refer to."""
+    """The memory used by the order, excluding anything that its entries point to."""
     cdef uint32_t at
     cdef size_t entries = 0
     for at in range(order.size):
@@ -185,7 +186,7 @@ cdef size_t order_bytes(const Order* order) noexcept nogil:
 
 
 cdef void _open(const Order* order, Chunk* chunk, uint32_t at) noexcept nogil:
-    """Makes a gap for an entry. The chunk is not full."""
+    """Opens a gap for an entry at index `at`. The chunk must not be full."""
     cdef uint32_t width = order.width, room
     if chunk.first and 2 * at < chunk.count:
         chunk.first -= 1
@@ -193,7 +194,7 @@ cdef void _open(const Order* order, Chunk* chunk, uint32_t at) noexcept nogil:
         chunk.count += 1
         return
     if chunk.first + chunk.count == chunk.room:
-        if 2 * chunk.first >= chunk.room:  # half of it stands empty in front
+        if 2 * chunk.first >= chunk.room:  # at least the front half is unused
             memcpy(chunk.memory, _entries(order, chunk), chunk.count * width)
         else:
             room = min(chunk.count + (chunk.count >> 1) + FIRST_ENTRIES, <uint32_t> CHUNK_ENTRIES)
@@ -210,7 +211,7 @@ cdef void _open(const Order* order, Chunk* chunk, uint32_t at) noexcept nogil:
 
 
 cdef void _new_chunk(Order* order, uint32_t at, StreamId low, uint32_t room) noexcept nogil:
-    """Makes an empty one before that at `at`."""
+    """Inserts an empty chunk at index `at`."""
     cdef Chunk* chunk
     if order.size == order.room:
         order.room += (order.room >> 2) + 1
@@ -233,7 +234,7 @@ cdef void _split(Order* order, uint32_t at) noexcept nogil:
 
 
 cdef void _join(Order* order, uint32_t at) noexcept nogil:
-    """Removes a chunk that is empty, and joins one that is small with the next while both are."""
+    """Drops an empty chunk, or merges a small one with the next if together they are at most half full."""
     cdef Chunk* chunk = &order.chunks[at]
     cdef uint32_t total, width = order.width
     cdef char* memory

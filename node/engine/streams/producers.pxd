@@ -1,4 +1,4 @@
-"""What producers have added already: see producers.pyx."""
+"""Deduplication of producers' entries: see producers.pyx."""
 
 from libc.stdint cimport int64_t, uint32_t
 
@@ -9,10 +9,10 @@ cdef enum:
     FIELDS_ID_BYTES = 16
 
 
-cdef struct Sent:  # an entry, by the ID that its producer gave it
+cdef struct Sent:  # maps a producer's idempotent ID to its entry
     Name name
     StreamId id  # of the entry
-    Sent* following  # the next one of the producer
+    Sent* following  # the producer's next newer one
 
 
 cdef struct Producer:
@@ -24,9 +24,9 @@ cdef struct Producer:
 
 cdef struct Producers:
     Names names
-    int64_t duration_s, most  # for how long, and how many of a producer, IDs are kept
-    int64_t added, duplicates  # how many IDs there ever were, and how often one came again
-    uint32_t next  # whose turn it is to be looked through
+    int64_t duration_s, most  # how long IDs are kept, and how many per producer
+    int64_t added, duplicates  # totals of IDs added and of duplicates seen
+    uint32_t next  # index of the next producer to check for expired IDs
 
 
 cdef Producers* new_producers(int64_t duration_s, int64_t most) noexcept nogil

@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What producers have added already, by IDs of their own, so that an entry that is sent twice is added once (XADD with IDMP).
+"""Remembers producers' idempotent IDs, so that an entry sent twice is added once (XADD with IDMP).
 
-IDs are kept for some seconds, and so many of each producer; then the oldest go. An ID is as old as the entry that was added with it,
-by the time in the entry's own ID, which is all that files tell of it. Those that are over are not found, and freed as more come:
-each addition to the stream looks through some producers.
+IDs are kept for a limited time and up to a limited number per producer; the oldest are dropped first. An ID's
+age comes from the time in its entry's stream ID, because files store no other time. Lookups ignore expired
+IDs. They are freed as new entries arrive: each addition to the stream checks a few producers.
 
-A stream has none of this until a producer names itself, or XCFGSET is called.
+A stream has none of this state until XADD names a producer or XCFGSET is called.
 
 Source: https://redis.io/docs/latest/develop/data-types/streams/idempotency/; the running redis-server 8.8.
 """
@@ -20,7 +20,7 @@ from node.engine.streams.ids cimport ms_of
 from node.engine.streams.names cimport add_name, find_name, take_name
 
 cdef enum:
-    LOOKED_THROUGH = 2  # producers with each addition, so that fewer are left than come
+    LOOKED_THROUGH = 2  # producers checked per addition, so that cleanup outpaces new ones
 
 cdef object _xxh3 = None
 
@@ -39,7 +39,7 @@ cdef inline bint _is_old(const Producers* producers, const Sent* sent, int64_t n
 cdef Sent* find_sent(
     const Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, int64_t now_ms
 ) noexcept nogil:
-    """What the producer `name` added with this ID; NULL when it did not, or too long ago."""
+    """Looks up an idempotent ID of the producer `name`; NULL if it is unknown or expired."""
     cdef const Producer* producer = <const Producer*> find_name(&producers.names, name, size)
     cdef Sent* sent = NULL if producer == NULL else <Sent*> find_name(&producer.sent, text, text_bytes)
     return NULL if sent == NULL or _is_old(producers, sent, now_ms) else sent
@@ -48,7 +48,7 @@ cdef Sent* find_sent(
 cdef void add_sent(
     Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, StreamId id
 ) noexcept nogil:
-    """Notes the ID that a producer gave an entry; what it added with it before is forgotten."""
+    """Records the idempotent ID that a producer gave an entry, replacing any earlier use of that ID."""
     cdef Producer* producer = <Producer*> find_name(&producers.names, name, size)
     cdef Sent* sent
     if producer == NULL:
@@ -82,7 +82,7 @@ cdef void _forget_first(Producer* producer) noexcept nogil:
 
 
 cdef void _forget_same(Producer* producer, const char* text, size_t text_bytes) noexcept nogil:
-    """Takes out an ID that is used again, if there is one."""
+    """Removes the earlier record of an ID that is being reused, if there is one."""
     cdef Sent* before = NULL
     cdef Sent* sent = producer.first
     cdef Sent* same = <Sent*> take_name(&producer.sent, text, text_bytes)
@@ -108,7 +108,7 @@ cdef void _free_producer(Producer* producer) noexcept nogil:
 
 
 cdef void forget_old(Producers* producers, int64_t now_ms) noexcept nogil:
-    """Frees what is over of some producers, another time of others."""
+    """Frees the expired IDs of a few producers. Each call continues with the next producers."""
     cdef Producer* producer
     cdef uint32_t _
     for _ in range(min(<uint32_t> LOOKED_THROUGH, producers.names.count)):
@@ -125,7 +125,7 @@ cdef void forget_old(Producers* producers, int64_t now_ms) noexcept nogil:
 
 
 cdef void forget_all(Producers* producers) noexcept nogil:
-    """Only the counts stay."""
+    """Frees all producers and their IDs, but keeps the counters."""
     cdef uint32_t at
     for at in range(producers.names.count):
         _free_producer(<Producer*> producers.names.items[at])
@@ -134,11 +134,11 @@ cdef void forget_all(Producers* producers) noexcept nogil:
     producers.names.count = producers.names.room = 0
 
 
-# Whole
+# Counting, copying, freeing, memory usage
 
 
 cdef void count_sent(const Producers* producers, int64_t now_ms, int64_t* names, int64_t* sent) noexcept nogil:
-    """How many producers have IDs that are not over, and how many IDs these are."""
+    """Counts the producers that have unexpired IDs (`names`), and those IDs (`sent`)."""
     cdef const Producer* producer
     cdef const Sent* first
     cdef int64_t left
@@ -154,7 +154,7 @@ cdef void count_sent(const Producers* producers, int64_t now_ms, int64_t* names,
 
 
 cdef Producers* copy_producers(const Producers* producers) noexcept nogil:
-    """Another with the same IDs; NULL of NULL."""
+    """A copy with the same IDs; NULL if `producers` is NULL."""
     cdef Producers* other
     cdef const Producer* producer
     cdef const Sent* sent
@@ -179,7 +179,7 @@ cdef void close_producers(Producers* producers) noexcept nogil:
 
 
 cdef size_t producers_bytes(const Producers* producers) noexcept nogil:
-    """The memory they take."""
+    """The memory used by the producers and their IDs."""
     cdef size_t total
     cdef const Producer* producer
     cdef uint32_t at, nth
@@ -194,7 +194,7 @@ cdef size_t producers_bytes(const Producers* producers) noexcept nogil:
     return total
 
 
-# IDs made of fields
+# IDs derived from fields
 
 
 cdef inline uint64_t _turned(uint64_t number) noexcept nogil:
@@ -202,7 +202,7 @@ cdef inline uint64_t _turned(uint64_t number) noexcept nogil:
 
 
 cdef void _read_halves(const unsigned char* digest, uint64_t* halves) noexcept nogil:
-    """The lower one first, of a number with its highest byte first."""
+    """Splits a big-endian 128-bit digest into two halves, the low half first."""
     cdef int byte
     halves[0] = halves[1] = 0
     for byte in range(8):
@@ -211,11 +211,12 @@ cdef void _read_halves(const unsigned char* digest, uint64_t* halves) noexcept n
 
 
 cdef void make_fields_id(const char** words, const size_t* sizes, int count, char* id) noexcept with gil:
-    """The ID, of FIELDS_ID_BYTES, of an entry whose producer gave it none: the same as in Redis, so that an entry that is sent
-    again after a fail-over between the two is found.
+    """Derives an idempotent ID of FIELDS_ID_BYTES from an entry's fields and values (IDMPAUTO).
 
-    It is the same for the same fields and values in any order. Each pair is hashed (XXH3, 128 bits) as field, length of the field,
-    value. Halves of the hashes are added, and the other half of their exclusive or is mixed in.
+    The ID matches Redis's, so an entry resent after a failover between Redis and Shoal is still recognised.
+
+    The order of the pairs does not matter. Each pair is hashed (XXH3, 128 bits) as field, field length,
+    value. Each half of the ID is the sum of the hashes' same half, mixed with the XOR of their other half.
     """
     global _xxh3
     cdef uint64_t[2] halves, total, mixed
@@ -223,7 +224,7 @@ cdef void make_fields_id(const char** words, const size_t* sizes, int count, cha
     cdef char* text
     cdef uint64_t length
     cdef int word
-    if _xxh3 is None:  # few need it
+    if _xxh3 is None:  # imported lazily: rarely needed
         from xxhash import xxh3_128_digest
         _xxh3 = xxh3_128_digest
     total[0] = total[1] = mixed[0] = mixed[1] = 0

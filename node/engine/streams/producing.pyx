@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group stream on what producers have added (producers.pyx): XCFGSET, and XIDMPRECORD, which files and other servers
-use to tell of it.
+"""Stream commands for idempotent producers (producers.pyx): XCFGSET and XIDMPRECORD.
+
+Files and other servers use XIDMPRECORD to restore a producer's IDs.
 
 Source: the pages of these commands; the running redis-server 8.8 for the order of checks.
 """
@@ -25,7 +26,7 @@ cdef enum:
 cdef bint _read_setting(
     Request request, int word, int64_t most, const char* twice, const char* beyond, int64_t* setting
 ) noexcept nogil:
-    """False when the request is refused for it. 0 is one that was not given yet."""
+    """Parses one setting; False if the request is refused. `setting` is 0 until it has been given."""
     if setting[0]:
         request.refuse(twice)
     elif request.integer(word, setting) and not 1 <= setting[0] <= most:
@@ -58,7 +59,7 @@ cdef bint _read_settings(Request request, int64_t* duration_s, int64_t* most) no
 
 
 cdef Producers* _producers_of(Request request, const Key* key, bint* is_new) noexcept nogil:
-    """Those of a stream, which has them from then on."""
+    """The stream's `Producers`, created on first use."""
     cdef Stream* stream = stream_of(key.record)
     is_new[0] = stream.producers == NULL
     if is_new[0]:
@@ -67,7 +68,7 @@ cdef Producers* _producers_of(Request request, const Key* key, bint* is_new) noe
 
 
 cdef int xcfgset(Request request) noexcept nogil:
-    """Other settings make the stream forget what was added with the old ones."""
+    """Changing the settings clears the IDs that were recorded under the old ones."""
     cdef Key key
     cdef Producers* producers
     cdef int64_t duration_s, most
@@ -110,7 +111,7 @@ cdef int xidmprecord(Request request) noexcept nogil:
     if not find_entry(&cursor, stream_of(key.record), id, &entry):
         return request.refuse(b"ERR No such message in stream")
     producers = _producers_of(request, &key, &_)
-    # However old it is: who tells of it decides that.
+    # Ignore the ID's age: the sender decides whether it is still valid.
     sent = find_sent(producers, request.words[2], request.sizes[2], request.words[3], request.sizes[3], 0)
     if sent != NULL and sent.id != id:
         return request.refuse(b"ERR IID already exists for this producer with a different stream ID")
@@ -120,7 +121,7 @@ cdef int xidmprecord(Request request) noexcept nogil:
     return request.reply(b"+OK\r\n", 5)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}

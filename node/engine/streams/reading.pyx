@@ -1,14 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""XREAD and XREADGROUP: what came after a position, in one stream or many, now or when it comes.
+"""XREAD and XREADGROUP: read the entries after a position in one or more streams, optionally blocking.
 
-A client that waits has its command tried again when one of its keys changes; `$` stays where the stream ended when it began to wait.
-XREAD passes a key over that came to hold another type; XREADGROUP ends with an error when its group is gone, with the key or without.
+A blocked client's command is retried when one of its keys changes. `$` stays fixed at where the stream ended
+when the client blocked. XREAD skips a key that now holds another type. XREADGROUP fails when its group is
+gone, whether or not the key still exists.
 
-With CLAIM, XREADGROUP begins with what is pending for others for so long, or was given back (ages.pyx). A client that waits then is
-also due when the oldest of that is.
+With CLAIM, XREADGROUP first returns pending entries that have been idle long enough or were released
+(ages.pyx). A client blocked with CLAIM also wakes up when the oldest pending entry becomes claimable.
 
-What replicas are told of XREADGROUP: an XCLAIM for each delivery, an XGROUP SETID for where the group is then, an XGROUP
-CREATECONSUMER for a consumer that no XCLAIM makes. That the history was read is not told.
+XREADGROUP is propagated as an XCLAIM for each delivery, an XGROUP SETID for the group's new position, and an
+XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history is not propagated.
 
 Source: the pages of the two commands; https://redis.io/docs/data-types/streams/.
 """
@@ -40,13 +41,13 @@ cdef enum:
     NOT_CLAIMED = -1
 
 
-cdef struct Reading:  # what is asked for
-    int first  # the first key; as many IDs follow the keys
+cdef struct Reading:  # the parsed arguments
+    int first  # index of the first key; the keys are followed by one ID each
     int streams
-    int group  # its name, the consumer's behind it; 0 when none is named
+    int group  # index of the group name, which the consumer name follows; 0 without GROUP
     bint waits, without_ack
     int64_t most
-    int64_t claimed_ms  # for how long entries must be pending to be claimed; NOT_CLAIMED: none is
+    int64_t claimed_ms  # CLAIM's minimum idle time; NOT_CLAIMED without CLAIM
 
 
 cdef bint _read_claim(Request request, int word, bint of_group, int64_t* claimed_ms) noexcept nogil:
@@ -60,7 +61,7 @@ cdef bint _read_claim(Request request, int word, bint of_group, int64_t* claimed
 
 
 cdef bint _read_words(Request request, Reading* asked, bint of_group) noexcept nogil:
-    """False when the request is refused for them."""
+    """Parses the arguments; False if the request is refused."""
     cdef int word = 1, left
     asked.first = asked.group = 0
     asked.waits, asked.without_ack, asked.most, asked.claimed_ms = False, False, INT64_MAX, NOT_CLAIMED
@@ -117,12 +118,12 @@ cdef inline bint _is_symbol(Request request, int word, char symbol) noexcept nog
 
 
 cdef inline bint _has_behind(const Stream* stream, StreamId id) noexcept nogil:
-    """Whether there is an entry behind an ID."""
+    """Whether there is an entry after `id`."""
     return stream.length > 0 and stream.last_id > id and last_entry_id(stream) > id
 
 
 cdef void _count_read(Request request, const Reading* asked) noexcept nogil:
-    """Each key is a hit or a miss, once."""
+    """Counts one hit or miss for each key."""
     cdef Key key
     cdef int word
     for word in range(asked.first, asked.first + asked.streams):
@@ -140,7 +141,7 @@ cdef void _begin_stream(Request request, const Key* key) noexcept nogil:
 
 
 cdef void _wait(Request request, const Reading* asked) noexcept nogil:
-    """Has the client wait, and says what is to be tried then."""
+    """Blocks the client and builds the command to retry."""
     cdef Key key
     cdef int word, ids = asked.first + asked.streams
     cdef bint is_limited = asked.most != INT64_MAX, claims = asked.claimed_ms != NOT_CLAIMED
@@ -179,13 +180,13 @@ cdef void _wait(Request request, const Reading* asked) noexcept nogil:
 
 
 cdef int _find_news(Request request, const Reading* asked, int word, Key* key, StreamId* position) noexcept nogil:
-    """FOUND when the stream whose key stands at `word` has entries behind the position that is asked for; or REFUSED."""
+    """FOUND if the stream in argument `word` has entries after the requested ID; else MISSING or REFUSED."""
     cdef const Stream* stream = NULL
     cdef int found = find_stream(request, key, word), at = word + asked.streams
     if found == REFUSED:
         if not request.tries_again:
             return REFUSED
-        request.refusal.size = 0  # it came to hold another type
+        request.refusal.size = 0  # the key changed type while the client was blocked
     elif found:
         stream = stream_of(key.record)
     position[0] = 0
@@ -242,12 +243,12 @@ cdef struct Source:  # a stream to read from
     Key key
     Stream* stream
     Group* group
-    bint of_history  # else what nobody in the group got yet
+    bint of_history  # read the consumer's history; otherwise entries that are new to the group
     StreamId position
 
 
 cdef bint _find_source(Request request, const Reading* asked, int word, Source* source) noexcept nogil:
-    """That whose key stands at `word`; False when the request is refused for it."""
+    """Fills `source` for the key in argument `word`; False if the request is refused."""
     cdef int found = find_stream(request, &source.key, word), at = word + asked.streams
     source.group = NULL
     if found == REFUSED:
@@ -281,8 +282,9 @@ cdef inline bint _claims(const Reading* asked, const Source* source) noexcept no
 
 
 cdef void _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer* ids, int64_t* time_ms) noexcept nogil:
-    """Gathers the IDs of the oldest entries that are pending since `until_ms` or longer, or were given back. Those that were
-    deleted are passed over. `time_ms` is since when the next one is pending, 0 when there is none.
+    """Collects the IDs of the oldest entries that were released or last delivered at or before `until_ms`.
+
+    Skips deleted entries. Sets `time_ms` to the delivery time of the next entry, or 0 if there is none.
     """
     cdef const Delivery* delivery
     cdef Cursor cursor
@@ -305,8 +307,9 @@ cdef void _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer
 
 
 cdef bint _has_reply(Request request, const Reading* asked, const Source* source, int64_t* due_ms) noexcept nogil:
-    """Whether there is something to reply; the history, even an empty one, always is. Else `due_ms` becomes when there is
-    something to claim, if that is earlier.
+    """Whether there is something to reply. A history read always replies, even if the history is empty.
+
+    Otherwise sets `due_ms` to the time when an entry becomes claimable, if that is earlier.
     """
     cdef Buffer ids
     cdef int64_t time_ms
@@ -359,7 +362,7 @@ cdef int xreadgroup(Request request) noexcept nogil:
 
 
 cdef bint _read_source(Request request, const Reading* asked, Source* source) noexcept nogil:
-    """Whether there was something to reply."""
+    """Reads from one stream for the consumer; returns whether it added anything to the reply."""
     cdef int name = asked.group + 1
     cdef Consumer* consumer = <Consumer*> find_name(&source.group.consumers, request.words[name], request.sizes[name])
     cdef bint is_new = consumer == NULL, has_news
@@ -393,7 +396,7 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
 
 
 cdef void _deliver(Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old) noexcept nogil:
-    """Delivers to the consumer what it claims, and what is new."""
+    """Delivers the claimed entries to the consumer, then the new ones."""
     cdef size_t place = request.out_bytes
     cdef int64_t replied = old.size // sizeof(StreamId)
     cdef bint claims = _claims(asked, source)
@@ -419,18 +422,18 @@ cdef void _deliver(Request request, Source* source, Consumer* consumer, const Re
 cdef const char* _reply_delivered(
     Request request, const Cursor* cursor, const Entry* entry, bint claims, int64_t idle_ms, int64_t times
 ) noexcept nogil:
-    """An entry; who claims hears behind its fields how it was delivered before. Returns where it ends."""
+    """Replies with an entry, plus its idle time and delivery count for CLAIM. Returns where it ends."""
     cdef size_t place = request.out_bytes
     cdef const char* behind = reply_entry(request, cursor, entry)
     if claims:
-        request.out[place + 1] = c"4"  # elements, not 2
+        request.out[place + 1] = c"4"  # the array has 4 elements instead of 2
         request.reply_integer(idle_ms)
         request.reply_integer(times)
     return behind
 
 
 cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, const Buffer* ids) noexcept nogil:
-    """Makes pending entries the consumer's."""
+    """Assigns these pending entries to the consumer and replies with them."""
     cdef Cursor cursor
     cdef Entry entry
     cdef Delivery* delivery
@@ -445,7 +448,7 @@ cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, co
 
 
 cdef void _reply_history(Request request, const Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
-    """What is pending for the consumer; an entry deleted meanwhile has null for its fields."""
+    """Replies with the consumer's pending entries. An entry deleted since has null for its fields."""
     cdef size_t place = request.out_bytes
     cdef int64_t replied = 0
     cdef Cursor cursor
@@ -470,7 +473,7 @@ cdef void _reply_history(Request request, const Source* source, const Consumer* 
     request.put_head(place, c"*", replied)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0"}

@@ -1,1 +1,1 @@
-"""Streams to RDB files; whoever imports it can write them."""
+"""Saves streams to RDB files. Importing this module registers the writer."""

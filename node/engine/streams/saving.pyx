@@ -1,9 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Streams to RDB files and DUMP payloads, in steps of less than a millisecond. loading.pyx has the format.
+"""Saves streams to RDB files and DUMP payloads, in steps of less than a millisecond. Format: loading.pyx.
 
-Version 2 is written, which servers of others read since Redis 7.0 (2022), unless the stream holds what it has no place for: entries
-that were given back, or what producers sent. For readers that know no other, too: then entries that were given back are pending for
-a consumer without a name, as Redis 8.8 shows them, and can be claimed from it at once; what producers sent is left out.
+Writes version 2, which other servers have read since Redis 7.0 (2022). A later version is used only if the
+stream has released entries or producers' IDs, which version 2 cannot store.
+
+Readers that do not know the later versions always get version 2. Producers' IDs are then left out. Released
+entries go to a consumer with an empty name, as Redis 8.8 shows them, and can be claimed from it at once.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -26,13 +28,13 @@ cdef enum:
     STEP_PARTS = 2048
     ID_BYTES = 16
 
-    FOR_OLDER_REDIS = 3  # a reader beside those of values.pxd: `node.rdb.primitives.FieldExpiry`
+    FOR_OLDER_REDIS = 3  # a reader in addition to those in values.pxd: `node.rdb.primitives.FieldExpiry`
 
-    # What a stream is said to keep of producers that has none, as in Redis; who reads it does not take them for settings
+    # Written for a stream without producers, as in Redis; the loader does not treat them as explicit settings
     IDMP_DURATION_S = 100
     IDMP_ENTRIES = 100
 
-    # What comes next
+    # Phases: what is written next
     NODES = 0
     GROUPS = 1
     DELIVERIES = 2
@@ -42,11 +44,11 @@ cdef enum:
     PRODUCERS = 6
     SENT = 7  # by a producer
     DONE = 8
-    NAMELESS = 9  # IDs that are pending for a consumer without a name, or for nobody
+    NAMELESS = 9  # pending IDs of the consumer with the empty name, and released IDs
 
 
 cdef int _code_of(const Stream* stream, int reader) noexcept nogil:
-    """By which a stream is written: the oldest that holds all of it, if the reader knows that."""
+    """The type code to write: the oldest version that holds the whole stream, if the reader knows it."""
     cdef const Group* group
     cdef uint32_t at
     if reader == FOR_VALKEY or reader == FOR_OLDER_REDIS:
@@ -59,13 +61,13 @@ cdef int _code_of(const Stream* stream, int reader) noexcept nogil:
 
 
 cdef void _write_id(Buffer* out, StreamId id) noexcept nogil:
-    """As two lengths."""
+    """Writes an ID as two RDB lengths."""
     write_length(out, ms_of(id))
     write_length(out, seq_of(id))
 
 
 cdef void _put_id(char* at, StreamId id) noexcept nogil:
-    """As 16 bytes."""
+    """Writes an ID as 16 raw bytes."""
     cdef int byte
     for byte in range(ID_BYTES):
         at[byte] = <char> <uint64_t> (id >> 8 * (ID_BYTES - 1 - byte))
@@ -76,12 +78,12 @@ cdef void _append_id(Buffer* out, StreamId id) noexcept nogil:
     out.size += ID_BYTES
 
 
-cdef struct Walk:  # where the writing of a stream is; nothing may change meanwhile
+cdef struct Walk:  # progress of writing a stream, which must not change meanwhile
     const Stream* stream
     int version, phase
     Place place
-    uint32_t groups, consumers, producers  # that are done
-    const Sent* sent  # the next one of a producer
+    uint32_t groups, consumers, producers  # written so far
+    const Sent* sent  # the current producer's next ID
 
 
 cdef void _begin(Walk* walk, const Stream* stream, Saving* to) noexcept nogil:
@@ -93,7 +95,7 @@ cdef void _begin(Walk* walk, const Stream* stream, Saving* to) noexcept nogil:
 
 
 cdef bint _write(Walk* walk, Saving* to) noexcept nogil:
-    """Writes a piece; False when it was the last."""
+    """Writes one step; False if it was the last."""
     cdef size_t stop = to.out.size + STEP_BYTES
     cdef int parts = 0
     while walk.phase != DONE and parts < STEP_PARTS and to.out.size < stop:
@@ -169,7 +171,7 @@ cdef void _write_group(Walk* walk, Saving* to) noexcept nogil:
     group = <const Group*> walk.stream.groups.items[walk.groups]
     write_string(&to.out, group.name.text, group.name.size, to.compresses)
     _write_id(&to.out, group.last_id)
-    write_length(&to.out, <uint64_t> group.entries_read)  # NOT_KNOWN is the greatest length there is
+    write_length(&to.out, <uint64_t> group.entries_read)  # NOT_KNOWN becomes the maximum length
     write_length(&to.out, group.pending.count)
     to_first(&walk.place)
     walk.phase, walk.consumers = DELIVERIES, 0
@@ -189,12 +191,12 @@ cdef void _write_delivery(Walk* walk, Saving* to) noexcept nogil:
 
 
 cdef inline uint64_t _nobodys(const Walk* walk, const Group* group) noexcept nogil:
-    """How many entries were given back, where only a consumer can have them."""
+    """The number of released entries that need an owner because this version cannot store them without."""
     return 0 if walk.version >= 5 or group.ages == NULL else group.ages.given_back
 
 
 cdef bint _needs_nameless(const Walk* walk, const Group* group) noexcept nogil:
-    """Whether the consumer that is to have them is not there."""
+    """Whether a consumer with an empty name must be added to own the released entries."""
     return _nobodys(walk, group) and find_name(&group.consumers, b"", 0) == NULL
 
 
@@ -242,7 +244,7 @@ cdef void _write_owned(Walk* walk, Saving* to) noexcept nogil:
 
 
 cdef void _write_nameless(Walk* walk, Saving* to) noexcept nogil:
-    """Looks at the next entry that is pending in the group."""
+    """Writes the ID of the group's next pending entry if it is released or its owner's name is empty."""
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups]
     cdef const Delivery* delivery = <const Delivery*> entry_at(&group.pending, &walk.place)
     if delivery == NULL:
@@ -255,7 +257,7 @@ cdef void _write_nameless(Walk* walk, Saving* to) noexcept nogil:
 
 
 cdef void _write_given_back(Walk* walk, Saving* to) noexcept nogil:
-    """The next ID; those that are nobody's stand before all others in the order of ages."""
+    """Writes the next released ID. Released entries come first in the age order."""
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups - 1]
     cdef const Age* age = NULL if group.ages == NULL else <const Age*> entry_at(&group.ages.order, &walk.place)
     if age == NULL or ms_of(age.place):

@@ -7,25 +7,25 @@ from node.engine.streams.ids cimport StreamId
 from node.engine.streams.value cimport Stream
 
 cdef enum:
-    # How XADD and XTRIM say what is to go
+    # Trimming strategies of XADD and XTRIM
     NOT_TRIMMED = 0
     MAXLEN = 1
     MINID = 2
 
-    # What becomes of an entry that is to go, and of groups that have it pending
+    # How deletion treats an entry that groups still refer to
     NOT_SAID = 0  # the same as KEEPREF
-    KEEPREF = 1  # it goes, and stays pending
-    DELREF = 2  # it goes, and is pending no longer
-    ACKED = 3  # it goes if every group has acknowledged it
+    KEEPREF = 1  # deleted, but stays pending
+    DELREF = 2  # deleted, and no longer pending
+    ACKED = 3  # deleted only if every group has acknowledged it
 
 
 cdef struct Trimming:
     int strategy
     StreamId below  # of MINID
     int64_t length  # of MAXLEN
-    bint is_rough  # whole nodes go, others may stay
+    bint is_rough  # `~`: only whole nodes are removed, so extra entries may stay
     bint has_limit
-    int64_t limit  # of entries that go then; 0: none
+    int64_t limit  # maximum entries removed with `~`; 0: unlimited
     int references
 
 

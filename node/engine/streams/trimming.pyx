@@ -1,11 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Trimming, as XADD and XTRIM are told to.
+"""Trimming for XADD and XTRIM.
 
-Where groups are asked (DELREF, ACKED), entries go one by one, with `~`, too, which only limits how many then. With ACKED they may go
-from behind others that stay.
+With DELREF and ACKED, which consult the groups, entries are removed one by one. This also holds with `~`,
+which then only limits their number. ACKED may remove entries that come after one that stays.
 
-What others are told are the words that every version knows: XTRIM to a length for what went from the beginning of the stream, XDEL
-for the rest, XACK for what is pending no longer. XTRIM leaves `max-deleted-entry-id` as it is, so XSETID puts it back after XDEL.
+Trimming is propagated as commands that every version knows: XTRIM to a length for entries removed from the
+start of the stream, XDEL for the rest, and XACK for entries that are no longer pending. XTRIM does not change
+`max-deleted-entry-id`, so an XSETID restores it after the XDEL.
 
 Source: https://redis.io/commands/xtrim/; the running redis-server 8.8.
 """
@@ -21,16 +22,16 @@ from node.engine.streams.value cimport (
 )
 
 cdef enum:
-    NODES_AT_ONCE = 100  # that go when no LIMIT is given, so that it does not take long
+    NODES_AT_ONCE = 100  # removed at most when no LIMIT is given, to keep the command short
     TRIMMED_WITHOUT_NODES = 10000
     TRIMMED_MAX = 1000000
 
 
-# What is asked for
+# Parsing options
 
 
 cdef bint read_references(Request request, int word, int* references) noexcept nogil:
-    """Whether the word says what becomes of references to an entry. That can be said once."""
+    """Parses KEEPREF, DELREF or ACKED; False for any other argument, or if one was given already."""
     if references[0]:
         return False
     if request.is_word(word, b"keepref"):
@@ -67,7 +68,7 @@ cdef bint _read_strategy(Request request, int* word, Trimming* trimming) noexcep
 
 
 cdef bint read_trimming(Request request, int* word, Trimming* trimming) noexcept nogil:
-    """Reads an option at `word`, which goes to its last word; False when there is none, or the request is refused for it."""
+    """Parses a trimming option and moves `word` to its last argument; False if there is none or on error."""
     if read_references(request, word[0], &trimming.references):
         return True
     if word[0] + 1 == request.count:
@@ -87,11 +88,11 @@ cdef bint read_trimming(Request request, int* word, Trimming* trimming) noexcept
 
 
 cdef bint check_trimming(Request request, Trimming* trimming) noexcept nogil:
-    """False when the request is refused because its options do not go together."""
+    """Refuses the request and returns False if the options conflict."""
     if trimming.limit and not trimming.strategy:
         request.refuse(b"ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
     elif request.obeys:
-        trimming.limit = 0  # what the primary tells us to trim it has trimmed itself
+        trimming.limit = 0  # the primary has already trimmed all of this
     elif trimming.has_limit and not trimming.is_rough:
         request.refuse(b"ERR syntax error, LIMIT cannot be used without the special ~ option")
     elif trimming.is_rough and not trimming.has_limit:
@@ -109,7 +110,7 @@ cdef int64_t _trimmed_at_once(int64_t node_entries) noexcept nogil:
 
 
 cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint tells) noexcept nogil:
-    """Returns how many entries went. With `tells` others are told so; where groups were asked they are in any case."""
+    """Trims; returns the number removed. Propagates if `tells` is set or groups were consulted."""
     cdef Stream* stream = stream_of(key.record)
     cdef bint asks_groups = trimming.references >= DELREF
     cdef int64_t removed
@@ -127,7 +128,7 @@ cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint tell
 
 
 cdef void retell_bound(Request request, const Stream* stream, const Trimming* trimming) noexcept nogil:
-    """The three words by which others trim to what is here."""
+    """Propagates the three arguments that make a replica trim to exactly what is left here."""
     retell_text(request, b"MAXLEN" if trimming.strategy == MAXLEN else b"MINID")
     retell_text(request, b"=")
     if trimming.strategy == MAXLEN:
@@ -167,8 +168,10 @@ cdef int64_t _trim_with_groups(Request request, Key* key, const Trimming* trimmi
 
 
 cdef int64_t _find_surplus(const Stream* stream, const Trimming* trimming, Buffer* ids) noexcept nogil:
-    """How many entries are to go from the beginning of the stream. Gathers IDs: with DELREF those that are pending among them, with
-    ACKED those that are to go from behind an entry that stays.
+    """Returns the number of entries to remove from the start of the stream.
+
+    Also collects `ids`. With DELREF, these are the pending ones among those entries. With ACKED, they are the
+    entries to remove after one that stays.
     """
     cdef StreamId delivered = delivered_to_all(&stream.groups) if trimming.references == ACKED else LAST_ID
     cdef StreamId pending = 0
@@ -198,7 +201,7 @@ cdef int64_t _find_surplus(const Stream* stream, const Trimming* trimming, Buffe
 
 
 cdef void _remove(Request request, Key* key, const Buffer* ids) noexcept nogil:
-    """Removes entries by their IDs, which does not count as deleting them."""
+    """Removes entries by ID without changing `max_deleted_id`."""
     cdef Stream* stream = stream_of(key.record)
     cdef StreamId max_deleted_id = stream.max_deleted_id
     cdef size_t nth
@@ -213,4 +216,4 @@ cdef void _remove(Request request, Key* key, const Buffer* ids) noexcept nogil:
     retell_text(request, b"ENTRIESADDED")
     retell_integer(request, stream.entries_added)
     retell_text(request, b"MAXDELETEDID")
-    retell_id(request, max(max_deleted_id, <StreamId> 1))  # 0 would say nothing, and no entry is below 1
+    retell_id(request, max(max_deleted_id, <StreamId> 1))  # 0 would be ignored, and no entry is below 1

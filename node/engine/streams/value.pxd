@@ -18,14 +18,14 @@ cdef enum:
 
 
 cdef struct Node:
-    StreamId base  # not above the IDs of its entries
+    StreamId base  # less than or equal to the IDs of its entries
     char* pack
-    uint32_t size, room  # bytes
-    uint32_t first  # where in the pack its first entry begins that is not removed
+    uint32_t size, room  # size and capacity, in bytes
+    uint32_t first  # offset in `pack` of the first entry that is not removed
     uint32_t live  # entries that are not removed
 
 
-cdef struct Radix:  # what XINFO tells of Redis's tree of nodes, and of which nodes: others are only added behind them
+cdef struct Radix:  # XINFO's cached figures for Redis's radix tree, and the stream nodes that they cover
     int64_t nodes
     uint64_t keys
     StreamId first, last
@@ -35,30 +35,30 @@ cdef struct Stream:
     Value head
     Order nodes
     int64_t length, entries_added
-    StreamId first_id  # of the first entry; 0: there is none
+    StreamId first_id  # of the first entry; 0 if the stream is empty
     StreamId last_id  # only grows
-    StreamId max_deleted_id  # the greatest that was deleted by name
+    StreamId max_deleted_id  # the highest ID deleted explicitly, not by trimming
     Names groups
-    Producers* producers  # NULL while none has named itself
+    Producers* producers  # NULL until IDMP, IDMPAUTO or XCFGSET is used
     Radix radix
 
 
 cdef struct Entry:
     StreamId id
     const char* start  # its flags
-    const char* items  # its fields and values, or with SAME_FIELDS values alone
+    const char* items  # its fields and values; with SAME_FIELDS only the values
     int64_t pairs
     int flags
 
 
-cdef struct Cursor:  # goes over entries
+cdef struct Cursor:  # iterates over entries
     const Stream* stream
     Place place
-    const Node* node  # NULL: there is none
-    const char* fields  # those that most entries of the node have
-    int64_t width  # how many they are
+    const Node* node  # NULL: past the end
+    const char* fields  # the node's master fields, which most of its entries share
+    int64_t width  # the number of master fields
     const char* at
-    int64_t left  # elements from there to the next entry
+    int64_t left  # listpack elements from `at` to the next entry
 
 
 cdef Type stream_type

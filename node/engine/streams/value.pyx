@@ -1,21 +1,21 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Streams: entries in the order of their IDs.
 
-Entries stand in nodes of some hundred, each a listpack as Redis has it in memory and in its files, so that loading and saving are
-copying:
+Entries are stored in nodes of about a hundred. Each node is a listpack in the format that Redis uses in
+memory and in its files, so loading and saving just copy it:
 
-    live        how many entries
-    removed     how many besides were removed; they stay in the listpack until the node goes
-    width       how many fields the first entry has, then these fields, then 0
-    entries     one behind the other:
-        flags       REMOVED; SAME_FIELDS when it has the fields above
-        id          two differences to the node's base, of milliseconds and sequences
-        values      or else how many pairs there are, then fields and values by turns
-        length      how many elements these are, so that one can go back
+    live        the number of entries
+    removed     the number of removed entries; they stay in the listpack until the node is freed
+    width       the number of fields of the first entry, then these fields (the master fields), then 0
+    entries     back to back:
+        flags       REMOVED; SAME_FIELDS if the entry has the master fields
+        id          two deltas from the node's base: milliseconds and sequence
+        values      without SAME_FIELDS: the number of pairs, then alternating fields and values
+        length      the number of elements above, for iterating backwards
 
-A node that is full or over its limits is left, and the next one begun. One whose last entry is removed goes.
+When a node reaches its limits, the next entry starts a new one. A node is freed once it has no live entries.
 
-Groups of consumers are in groups.pyx, what producers have added in producers.pyx.
+Consumer groups are in groups.pyx, the deduplication of producers' entries is in producers.pyx.
 
 Source: t_stream.c of Redis 7.2, the comments in streamAppendItem.
 """
@@ -45,7 +45,7 @@ cdef enum:
 
 
 cdef inline const char* _end_of(const Node* node) noexcept nogil:
-    """Where its last entry ends."""
+    """The end of the node's last entry."""
     return node.pack + node.size - 1
 
 
@@ -53,7 +53,7 @@ cdef inline const char* _end_of(const Node* node) noexcept nogil:
 
 
 cdef void open_node(Cursor* cursor) noexcept nogil:
-    """Puts a cursor before the first entry of the node at its place."""
+    """Opens the node at `cursor.place` and positions the cursor before its first entry."""
     cdef const Node* node = <const Node*> entry_at(&cursor.stream.nodes, &cursor.place)
     cursor.node, cursor.left = node, 0
     if node != NULL:
@@ -62,7 +62,7 @@ cdef void open_node(Cursor* cursor) noexcept nogil:
 
 
 cdef bint read_entry(Cursor* cursor, Entry* entry) noexcept nogil:
-    """Reads the next entry of the node, a removed one, too; False at its end."""
+    """Reads the node's next entry, even a removed one; False at the end of the node."""
     cdef const char* at = cursor.at
     cdef int64_t number, ms, seq
     while cursor.left:
@@ -87,9 +87,9 @@ cdef bint read_entry(Cursor* cursor, Entry* entry) noexcept nogil:
 
 
 cdef bint next_entry(Cursor* cursor, Entry* entry) noexcept nogil:
-    """The next entry there is; False when there is none.
+    """Reads the next live entry; False if there is none.
 
-    Who goes over its items himself puts `at` behind them and `left` to 1.
+    A caller that reads the entry's items itself sets `cursor.at` to their end and `cursor.left` to 1.
     """
     while cursor.node != NULL:
         while read_entry(cursor, entry):
@@ -101,7 +101,7 @@ cdef bint next_entry(Cursor* cursor, Entry* entry) noexcept nogil:
 
 
 cdef bint _step_back(Cursor* cursor, Entry* entry) noexcept nogil:
-    """Reads the entry that ends at the cursor, which moves before it; False when none does in this node."""
+    """Reads the entry that ends at the cursor and moves before it; False at the start of the node."""
     cdef const char* at = cursor.at
     cdef int64_t elements
     if at <= cursor.node.pack + cursor.node.first:
@@ -118,7 +118,7 @@ cdef bint _step_back(Cursor* cursor, Entry* entry) noexcept nogil:
 
 
 cdef bint entry_before(Cursor* cursor, Entry* entry) noexcept nogil:
-    """The entry before the cursor, which moves before it; False when there is none."""
+    """Reads the previous live entry and moves the cursor before it; False if there is none."""
     while cursor.node != NULL:
         while _step_back(cursor, entry):
             if not entry.flags & REMOVED:
@@ -132,7 +132,7 @@ cdef bint entry_before(Cursor* cursor, Entry* entry) noexcept nogil:
 
 
 cdef void _to_node(Cursor* cursor, const Stream* stream, StreamId id) noexcept nogil:
-    """To the last node that begins at or below an ID, else to the first."""
+    """Moves the cursor to the last node that starts at or below `id`, or else to the first node."""
     cdef const Node* node
     cursor.stream = stream
     seek(&stream.nodes, id, &cursor.place)
@@ -143,9 +143,9 @@ cdef void _to_node(Cursor* cursor, const Stream* stream, StreamId id) noexcept n
 
 
 cdef void open_cursor(Cursor* cursor, const Stream* stream, StreamId low) noexcept nogil:
-    """Puts a cursor before the first entry that is not below `low`.
+    """Positions a cursor before the first entry whose ID is at least `low`.
 
-    In its node that is looked for from the end that is probably nearer.
+    Within the node, the search starts from the end that is probably nearer.
     """
     cdef Entry entry
     cdef const char* at
@@ -155,7 +155,7 @@ cdef void open_cursor(Cursor* cursor, const Stream* stream, StreamId low) noexce
         return
     cursor.at = _end_of(cursor.node)
     _step_back(cursor, &entry)
-    if entry.id < low:  # which all entries of the next node are above
+    if entry.id < low:  # and all entries of the next node are above `low`
         move_on(&stream.nodes, &cursor.place)
         open_node(cursor)
         return
@@ -174,7 +174,7 @@ cdef void open_cursor(Cursor* cursor, const Stream* stream, StreamId low) noexce
 
 
 cdef void open_behind(Cursor* cursor, const Stream* stream, StreamId high) noexcept nogil:
-    """Puts a cursor behind the last entry that is not above `high`."""
+    """Positions a cursor after the last entry whose ID is at most `high`."""
     cdef Entry entry
     _to_node(cursor, stream, high)
     if cursor.node == NULL:
@@ -190,13 +190,13 @@ cdef void open_behind(Cursor* cursor, const Stream* stream, StreamId high) noexc
 
 
 cdef bint find_entry(Cursor* cursor, const Stream* stream, StreamId id, Entry* entry) noexcept nogil:
-    """The entry of an ID; False when there is none."""
+    """Looks up the entry with this ID; False if there is none."""
     open_cursor(cursor, stream, id)
     return cursor.node != NULL and read_entry(cursor, entry) and entry.id == id and not entry.flags & REMOVED
 
 
 cdef StreamId last_entry_id(const Stream* stream) noexcept nogil:
-    """The ID of the last entry there is, 0 when there is none."""
+    """The ID of the last live entry; 0 if the stream is empty."""
     cdef Cursor cursor
     cdef Entry entry
     open_behind(&cursor, stream, LAST_ID)
@@ -207,14 +207,14 @@ cdef StreamId last_entry_id(const Stream* stream) noexcept nogil:
 
 
 cdef int64_t removed_in(const Node* node) noexcept nogil:
-    """How many removed entries are in it."""
+    """The number of removed entries in the node."""
     cdef int64_t removed
     read_number(skip(node.pack + PACK_HEAD_BYTES), &removed)
     return removed
 
 
 cdef void set_counts(Node* node, int64_t live, int64_t removed) noexcept nogil:
-    """Writes how many entries there are."""
+    """Writes the node's counts of live and removed entries."""
     cdef char[COUNTS_BYTES_MAX] counts
     cdef char* start = node.pack + PACK_HEAD_BYTES
     cdef const char* behind
@@ -246,12 +246,12 @@ cdef void _make_room(Node* node, size_t more) noexcept nogil:
 
 
 cdef inline size_t _needed(size_t text_bytes, int count) noexcept nogil:
-    """Room for so many strings and the numbers of an entry."""
+    """The bytes to reserve for an entry with `count` strings, including its numbers."""
     return text_bytes + (SHORT_FRAME_BYTES if text_bytes <= SHORT_MAX else FRAME_BYTES_MAX) * <size_t> count + NUMBERS_BYTES
 
 
 cdef void _fit(Node* node) noexcept nogil:
-    """Gives back the room that a node does not need which gets no more entries."""
+    """Releases the spare capacity of a node that will get no more entries."""
     if node.room > node.size:
         node.pack = <char*> resized(node.pack, node.size)
         node.room = node.size
@@ -260,7 +260,7 @@ cdef void _fit(Node* node) noexcept nogil:
 cdef Node* _begin_node(
     Stream* stream, StreamId base, const char** words, const size_t* sizes, int count, size_t text_bytes
 ) noexcept nogil:
-    """Adds a node without entries that has the fields of an entry."""
+    """Adds an empty node, with the fields of the given entry as its master fields."""
     cdef Node* node = <Node*> add_to(&stream.nodes, base)
     cdef char* at
     cdef int word
@@ -278,7 +278,7 @@ cdef Node* _begin_node(
 
 
 cdef bint _has_fields(const Node* node, const char** words, int count, const size_t* sizes) noexcept nogil:
-    """Whether an entry's fields are the node's."""
+    """Whether an entry's fields equal the node's master fields."""
     cdef int64_t width
     cdef const char* field = read_number(skip(skip(node.pack + PACK_HEAD_BYTES)), &width)
     cdef int word
@@ -337,7 +337,7 @@ cdef void append_entry(
 
 
 cdef void _pass_removed(Stream* stream, const Place* place) noexcept nogil:
-    """Puts the beginning of a node to its first entry that is not removed."""
+    """Advances the node's `first` offset to its first live entry."""
     cdef Cursor cursor
     cdef Entry entry
     cursor.stream, cursor.place = stream, place[0]
@@ -374,7 +374,7 @@ cdef bint remove_entry(Stream* stream, StreamId id) noexcept nogil:
 
 
 cdef void find_first(Stream* stream) noexcept nogil:
-    """Sets `first_id` to what the nodes hold."""
+    """Recomputes `first_id` from the nodes."""
     cdef Cursor cursor
     cdef Entry entry
     cursor.stream = stream
@@ -384,7 +384,7 @@ cdef void find_first(Stream* stream) noexcept nogil:
 
 
 cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept nogil:
-    """Removes the first nodes. With what went in the next one, so many entries are gone."""
+    """Frees the first `count` nodes. `removed` counts their entries plus any trimmed from the next node."""
     cdef Place place
     cdef uint32_t _
     to_first(&place)
@@ -399,7 +399,7 @@ cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept 
 
 
 cdef int64_t _remove_first(Stream* stream, Place* place, int64_t count, StreamId below) noexcept nogil:
-    """Removes the first entries of a node that keeps others: up to `count` with IDs below `below`; returns how many."""
+    """Removes up to `count` leading entries below ID `below` without emptying the node; returns how many."""
     cdef Cursor cursor
     cdef Entry entry
     cdef Node* node
@@ -420,9 +420,9 @@ cdef int64_t _remove_first(Stream* stream, Place* place, int64_t count, StreamId
 
 
 cdef int64_t trim_to_length(Stream* stream, int64_t length, int64_t limit, bint whole_nodes) noexcept nogil:
-    """Removes the first entries beyond `length`; returns how many.
+    """Removes the oldest entries until `length` are left; returns how many were removed.
 
-    With `whole_nodes` only nodes are removed that may go as a whole, with a `limit` above 0 no more than so many entries.
+    With `whole_nodes`, only whole nodes are removed. A `limit` above 0 caps the number of removed entries.
     """
     cdef uint32_t dropped = 0
     cdef int64_t removed = 0, surplus
@@ -474,7 +474,7 @@ cdef int64_t trim_below(Stream* stream, StreamId id, int64_t limit, bint whole_n
 
 
 cdef Stream* new_stream() noexcept nogil:
-    """An empty one, with one owner."""
+    """An empty stream with one owner."""
     cdef Stream* stream = <Stream*> allocate(sizeof(Stream))
     stream.head.type, stream.head.owners = &stream_type, 1
     open_order(&stream.nodes, sizeof(Node))
