@@ -1,1 +1,1 @@
-"""All that touches data, compiled: see README.md beside this file."""
+"""All code that touches data, compiled: see README.md beside this file."""

@@ -1,4 +1,4 @@
-"""Memory that is written to piece by piece."""
+"""A growable byte buffer."""
 
 from libc.stdlib cimport free
 from libc.string cimport memcpy
@@ -9,14 +9,14 @@ cdef enum:
     KEPT_BYTES = 1 << 18
 
 
-cdef struct Buffer:  # zeros: an empty one
+cdef struct Buffer:  # all zeros: empty
     char* start
     size_t size  # bytes that are in use
     size_t room
 
 
 cdef inline char* reserve(Buffer* buffer, size_t more) noexcept nogil:
-    """Where the next byte goes; `more` have room there. What is there already may have moved."""
+    """Reserves `more` bytes at the end and returns their address. The existing content may move."""
     cdef size_t room = buffer.size + more
     if room > buffer.room:
         room += (room >> 1) + 64
@@ -31,7 +31,7 @@ cdef inline void append(Buffer* buffer, const void* data, size_t size) noexcept 
 
 
 cdef inline void clear(Buffer* buffer) noexcept nogil:
-    """Empties it, and gives much memory back."""
+    """Empties the buffer, and frees its memory if the capacity is large."""
     buffer.size = 0
     if buffer.room > KEPT_BYTES:
         close(buffer)

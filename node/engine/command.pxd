@@ -1,4 +1,4 @@
-"""Handlers for those who call them from Python: see command.pyx."""
+"""Calling the engine's handlers from Python: see command.pyx."""
 
 from node.engine.request cimport Handler, Request
 
@@ -7,7 +7,7 @@ cdef class Whole:
     cdef Handler run
 
 
-cdef Request called  # the one that all of them work with
+cdef Request called  # shared by all calls from Python
 
 
 cdef Whole whole(Handler handler)

@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Handlers of the engine for those who call them from Python: the dispatcher's full path, clients that wait, modules, tests.
+"""Calling the engine's handlers from Python: the dispatcher's full path, blocked clients, modules, tests.
 
     compiled(whole(zcard), b"ZCARD", "Returns how many members a sorted set has.", arity=2, …)
 
-declares such a command (node.registry.spec). It is called as any other: `run(call, argv)`.
+declares such a command (node.registry.spec). It is called like any other: `run(call, argv)`.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -26,11 +26,12 @@ cdef dict _kinds = {kind.value: kind for kind in EventClass}
 
 
 cdef class Whole:
-    """A command that is compiled as a whole."""
+    """A command that is implemented entirely in the engine."""
 
     def __call__(self, call, list argv not None):
-        """Runs it for the session of `call`; the reply, or until when the client has to wait for a key, 0 for ever. With a command
-        behind that, this is to be tried `again` in place of the request.
+        """Runs the command for the session of `call`. Returns the reply, or, if the client must block, the
+        deadline in Unix milliseconds (0: for ever). The deadline may be paired with a command, which is then
+        retried (`again`) instead of the request.
 
         Raises CommandError.
         """
@@ -59,7 +60,7 @@ cdef class Whole:
 
 
 cdef Request run_words(Whole command, call, list argv, bint again):
-    """Runs a command for the session of `call`. What came of it is in the request, which is `called`, until the next one runs."""
+    """Runs a command for the session of `call`. Returns `called`, which has the result until the next run."""
     cdef Request request = called
     cdef object changes = call.changes, session = call.session
     cdef object word
@@ -78,7 +79,7 @@ cdef Request run_words(Whole command, call, list argv, bint again):
     request.begin()
     request.is_followed, request.tries_again = bool(changes.sinks), again
     command.run(request)
-    request.db = request.on_missed = request.rights = None  # they may be of a node that ends
+    request.db = request.on_missed = request.rights = None  # their node may shut down
     return request
 
 
@@ -89,7 +90,7 @@ cdef Whole whole(Handler handler):
 
 
 cdef list changes_in(Request request):
-    """What a request changed, as node.keyspace.changes has it."""
+    """The request's changes, in the format of node.keyspace.changes."""
     cdef list found = []
     cdef int at
     for at in range(request.change_count):
@@ -99,7 +100,7 @@ cdef list changes_in(Request request):
 
 
 cdef list retold_in(Request request, int db):
-    """What is propagated in place of a request, likewise."""
+    """The commands to propagate instead of the request, in the format of node.keyspace.changes."""
     cdef const char* text = request.retold.start
     cdef const char* end = text + request.retold.size
     cdef list told = [], words
@@ -117,7 +118,7 @@ cdef list retold_in(Request request, int db):
 
 
 cdef size_t _length(const char** text) noexcept nogil:
-    """Reads the length of a head, and moves behind it."""
+    """Reads the length from a RESP header and advances past the header."""
     cdef size_t length = 0
     text[0] += 1
     while text[0][0] != c"\r":

@@ -1,4 +1,4 @@
-"""Counts with a sign, which says from where or in which way."""
+"""Counts whose sign selects a direction or a mode."""
 
 from libc.stdint cimport INT64_MIN, int64_t
 
@@ -6,7 +6,7 @@ from node.engine.request cimport Request
 
 
 cdef inline bint signed_count(Request request, int word, int64_t* count) noexcept nogil:
-    """False when the request is refused: the word is not an integer, or is the one that has no opposite."""
+    """Parses a count; False if the request is refused: not an integer, or INT64_MIN (cannot be negated)."""
     if not request.integer(word, count):
         return False
     if count[0] == INT64_MIN:

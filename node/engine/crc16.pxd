@@ -1,4 +1,4 @@
-"""The hash slot of a key, as `gossip.slots.key_slot` tells it."""
+"""The hash slot of a key; agrees with `gossip.slots.key_slot`."""
 
 from libc.stdint cimport uint16_t
 

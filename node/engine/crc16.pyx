@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """CRC-16 (polynomial 0x1021, XMODEM) modulo 16384, of the hash tag where a key has one.
 
-Eight bytes are looked up side by side, since a byte after the other takes three times as long.
+Eight bytes are looked up in parallel, because going byte by byte takes three times as long.
 
 Source: the Redis cluster specification, "Key distribution model" and "Hash tags".
 """
@@ -11,11 +11,11 @@ from libc.string cimport memchr, strlen
 
 cdef enum:
     SLOTS = 16384
-    TAG_BYTES_MAX = 3  # there is one for each slot
+    TAG_BYTES_MAX = 3  # every slot has a tag this short
 
 cdef const char* _LETTERS = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-cdef char[SLOTS][TAG_BYTES_MAX + 1] _tags  # all empty until one is asked for
-cdef uint16_t[8][256] _behind  # the checksum of a byte that so many zero bytes follow
+cdef char[SLOTS][TAG_BYTES_MAX + 1] _tags  # filled on first use
+cdef uint16_t[8][256] _behind  # [n][byte]: the checksum of the byte followed by n zero bytes
 
 
 def _fill():
@@ -69,7 +69,7 @@ cdef int slot_of(const char* key, size_t size) noexcept nogil:
 
 
 cdef void _find_tags(char* name, size_t size, size_t at) noexcept nogil:
-    """Notes the names of `size` letters with the first `at` of `name` for slots that have no shorter one."""
+    """Tries all `size`-letter names that start with `name[:at]`, as tags for slots that have none yet."""
     cdef size_t letter
     cdef char* tag
     if at == size:
@@ -84,7 +84,7 @@ cdef void _find_tags(char* name, size_t size, size_t at) noexcept nogil:
 
 
 cdef const char* tag_of(int slot) noexcept nogil:
-    """The shortest key of a slot, the first in the order of digits, small and capital letters. Valkey has the same."""
+    """The shortest key of a slot. Ties go by digits, then lower case, then upper case, as in Valkey."""
     cdef char[TAG_BYTES_MAX] name
     cdef size_t size
     if not _tags[slot][0]:

@@ -1,16 +1,16 @@
-"""Letting go of large things: see disposal.pyx."""
+"""Lazy freeing of large objects: see disposal.pyx."""
 
-cdef enum:  # why something goes
-    REPLACED = 0  # another value comes in its place, or it has become empty
+cdef enum:  # why an object is freed
+    REPLACED = 0  # overwritten by another value, or now empty
     DELETED  # by DEL
     UNLINKED
     EXPIRED
     EVICTED
-    FLUSHED  # with all others of its database, at once
-    IN_SLICES  # as a part of something that is freed in slices
+    FLUSHED  # with its whole database, at once
+    IN_SLICES  # as part of an object that is being freed in slices
     REASONS
 
-# Frees some thousand elements, further from `at` on, which begins with 0; False when nothing is left of the thing.
+# Frees about a thousand elements, resuming at `at` (initially 0); False when the object is fully freed.
 ctypedef bint (*Free)(void* thing, size_t* at) noexcept nogil
 
 

@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Freeing large things in slices, so that nobody waits for a set of a million members to go.
+"""Frees large objects in slices, so that no client waits while a set of a million members is freed.
 
-Whoever lets go of something frees its first thousand elements, which is all for most. What is left then waits for the timer
-(`free_for`), or goes at once where the directive for the reason says so (lazyfree-lazy-…). A command that removes many keys
-frees no more than `PIECES` of them itself.
+The caller frees the first thousand elements, which for most objects is all of them. The rest is queued for
+the timer (`free_for`), or freed at once if the directive for that reason says so (lazyfree-lazy-…). A command
+that removes many keys frees at most `PIECES` of them itself.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t
@@ -25,16 +25,16 @@ cdef struct Pending:
 
 cdef Pending* _queue = NULL
 cdef size_t _size = 0, _room = 0
-cdef size_t _pending = 0, _freed = 0  # of those that count: parts of others do not
+cdef size_t _pending = 0, _freed = 0  # whole objects only: parts of other objects do not count
 cdef bint[REASONS] _later
 cdef int _reason = REPLACED
-cdef int64_t _pieces = INT64_MAX  # that are yet to be freed without waiting
+cdef int64_t _pieces = INT64_MAX  # how many more may be freed synchronously
 
 _later[REPLACED] = _later[DELETED] = _later[UNLINKED] = _later[EXPIRED] = _later[EVICTED] = _later[IN_SLICES] = True
 
 
 cdef int because(int reason) noexcept nogil:
-    """What goes from here on does for this reason; returns the one before, to be given back."""
+    """Sets the reason for the frees that follow; returns the previous reason, for the caller to restore."""
     global _reason, _pieces
     cdef int before = _reason
     _reason = reason
@@ -43,12 +43,12 @@ cdef int because(int reason) noexcept nogil:
 
 
 cdef bint may_wait(int reason) noexcept nogil:
-    """Whether what goes for this reason may be freed later."""
+    """Whether lazy freeing is on for this reason."""
     return _later[reason]
 
 
 cdef void let_go(void* thing, Free free) noexcept nogil:
-    """Frees what nobody has any more: now, or what is left of it later."""
+    """Frees an object that has no owner left, either completely or by queueing the rest for later."""
     global _queue, _pieces, _size, _room, _pending
     cdef size_t at = 0
     if not _later[_reason]:
@@ -68,7 +68,7 @@ cdef void let_go(void* thing, Free free) noexcept nogil:
 
 
 cdef void _free_piece() noexcept nogil:
-    """Of the last in the queue. Things that it has had may be added behind it meanwhile."""
+    """Frees one piece of the last object in the queue. This may append the object's parts to the queue."""
     global _size, _pending, _freed
     cdef size_t nth = _size - 1
     cdef size_t at = _queue[nth].at
@@ -82,7 +82,7 @@ cdef void _free_piece() noexcept nogil:
 
 
 def free_for(double slice_s):
-    """Frees what waits for it, for about so many seconds; whether something is left."""
+    """Frees queued objects for about `slice_s` seconds; returns whether any are left."""
     cdef int64_t end_ns = now_ns() + <int64_t> (slice_s * 1e9)
     cdef int before = because(IN_SLICES)
     while _size:
@@ -94,41 +94,41 @@ def free_for(double slice_s):
 
 
 def drop_last(list things not None):
-    """Lets go of the last of these, which is freed in slices where it is large."""
+    """Drops the last item of `things`. A large item is freed in slices."""
     cdef int before = because(IN_SLICES)
     things.pop()
     because(before)
 
 
 def drop_all(list things not None):
-    """Lets go of all of these, and frees them at once."""
+    """Drops all of `things` and frees them at once."""
     cdef int before = because(FLUSHED)
     things.clear()
     because(before)
 
 
 def free_later(int reason, *, bint later):
-    """Whether what goes for this reason may wait."""
+    """Turns lazy freeing on or off for this reason."""
     _later[reason] = later
 
 
 def removal(int reason):
-    """The command as which a removal for this reason is propagated."""
+    """The command that propagates a removal for this reason."""
     return b"UNLINK" if _later[reason] else b"DEL"
 
 
 def is_idle():
-    """Whether nothing waits."""
+    """Whether the queue is empty."""
     return _size == 0
 
 
 def pending():
-    """How many values wait."""
+    """How many values are waiting to be freed."""
     return _pending
 
 
 def freed():
-    """How many have waited and are gone, since the last `reset_freed`."""
+    """How many values were freed lazily since the last `reset_freed`."""
     return _freed
 
 

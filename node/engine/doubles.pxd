@@ -1,7 +1,7 @@
-"""Floating-point numbers as text and back: see doubles.pyx."""
+"""Parsing and formatting of doubles: see doubles.pyx."""
 
 cdef enum:
-    DOUBLE_BYTES_MAX = 40  # of one as text
+    DOUBLE_BYTES_MAX = 40  # of a formatted double
 
 
 cdef bint parse_double(const char* text, size_t size, double* value) noexcept nogil

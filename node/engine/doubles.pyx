@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Floating-point numbers as text and back, as clients write them and as Redis 7.2 prints them.
+"""Parses doubles as clients write them, and formats them as Redis 7.2 does.
 
-Nearly all that are read are short decimals, such as prices and times. An integer below 2^53 divided by a power of ten up to 10^22
-is rounded once, so such text is read without the C library, which reads the rest.
+Nearly all inputs are short decimals, such as prices and times. An integer below 2^53 divided by a power of
+ten up to 10^22 is rounded only once, so these are parsed without the C library. It parses all others.
 """
 
 from libc.errno cimport ERANGE, errno
@@ -29,12 +29,12 @@ cdef extern from *:
     uint64_t shoal_scaled(shoal_wide ten, uint64_t number, int shift) noexcept nogil  # the product without its lowest 128 bits
 
 cdef enum:
-    EXACT_DIGITS = 15  # any integer of so many is a double
+    EXACT_DIGITS = 15  # a double holds any integer of this many digits exactly
     POWERS = 23
     FRACTION_BITS = 52  # of a double
     EXPONENT_OF_ONE = 1023
     TENS_MIN = -292
-    TENS = 617  # powers of ten from there on
+    TENS = 617  # number of powers of ten, starting at TENS_MIN
     DIGITS_MAX = 17
     PLAIN_DECIMALS = 6
     SHORT_BYTES = 64
@@ -42,11 +42,11 @@ cdef enum:
 cdef double INTEGER_MAX = 4611686018427387904.0  # 2^62
 cdef double[POWERS] _powers
 _powers[:] = [float(10**power) for power in range(POWERS)]
-cdef shoal_wide[TENS] _tens  # the first 128 bits of each, rounded up
+cdef shoal_wide[TENS] _tens  # the top 128 bits of each power of ten, rounded up
 
 
 cdef inline int _log2_of_ten(int power) noexcept nogil:
-    """The place of the highest bit of a power of ten."""
+    """The position of the highest bit of a power of ten."""
     return power * 1741647 >> 19
 
 
@@ -69,7 +69,7 @@ _find_tens()
 
 
 cdef inline bint _parse_short(const char* text, size_t size, double* value) noexcept nogil:
-    """Reads a decimal of few digits without an exponent, as nearly all are; False for any other text."""
+    """Parses the common case, a short decimal without an exponent; False for any other text."""
     cdef uint64_t number = 0
     cdef size_t at = 0, digits = 0, places = 0
     cdef bint negative = size and text[0] == c"-", has_point = False
@@ -95,13 +95,13 @@ cdef inline bint _parse_short(const char* text, size_t size, double* value) noex
 
 
 cdef bint parse_double(const char* text, size_t size, double* value) noexcept nogil:
-    """Whether all of `text` is a number as C's strtod takes it: infinity only when it is spelled out, no NaN, no space."""
+    """Parses all of `text` like C's strtod. Rejects NaN, spaces, and infinity unless it is spelled out."""
     return _parse_short(text, size, value) or _parse_any(text, size, value, False)
 
 
 cdef bint parse_bound(const char* text, size_t size, double* value) noexcept nogil:
-    """The same of a bound of scores, which is read up to a zero byte, and where space may stand first, nothing is 0, and what
-    is out of range is infinite, or zero.
+    """Like `parse_double`, for a score bound. Parsing stops at a zero byte, leading spaces are allowed, the
+    empty string is 0, and a value out of range becomes infinity or zero.
     """
     return _parse_short(text, size, value) or _parse_any(text, size, value, True)
 
@@ -140,17 +140,18 @@ cdef struct Decimal:  # 0.DIGITS times ten to the power
 
 
 cdef void _find_shortest(double value, Decimal* found) noexcept nogil:
-    """The shortest decimal that reads back as this positive number, and of several the nearest.
+    """Finds the shortest decimal that parses back to this positive number; of several, the nearest.
 
-    Source: Raffaele Giulietti, "The Schubfach way to render doubles". A quarter of the last bit is the unit of what is between two
-    numbers, and its product with a power of ten is exact enough when the last bit says whether anything was cut off.
+    Source: Raffaele Giulietti, "The Schubfach way to render doubles". The interval between two doubles is
+    measured in quarters of the last bit. Its product with a power of ten is exact enough, provided that the
+    product's last bit records whether anything was truncated.
     """
     cdef uint64_t bits, fraction, above, nearest, below, tens, number
     cdef int exponent, power, shift
     cdef bint is_odd, is_closer, is_lower, is_upper
     memcpy(&bits, &value, 8)
     exponent, fraction = <int> (bits >> FRACTION_BITS), bits & ((<uint64_t> 1 << FRACTION_BITS) - 1)
-    is_closer = fraction == 0 and exponent > 1  # of a power of two: the next number below
+    is_closer = fraction == 0 and exponent > 1  # at a power of two, the lower neighbour is closer
     if exponent:
         fraction |= <uint64_t> 1 << FRACTION_BITS
     else:
@@ -172,9 +173,9 @@ cdef void _find_shortest(double value, Decimal* found) noexcept nogil:
         is_lower, is_upper = below <= 4 * number, 4 * number + 4 <= above
         if is_lower != is_upper:
             number += is_upper
-        elif nearest + (number & 1) > 4 * number + 2:  # of two that are as near the even one
+        elif nearest + (number & 1) > 4 * number + 2:  # ties round to even
             number += 1
-    while number % 100000000 == 0:  # rather than one after the other: most numbers are short
+    while number % 100000000 == 0:  # eight zeros at a time, because most numbers are short
         number //= 100000000
         power += 8
     if number % 10000 == 0:
@@ -188,8 +189,8 @@ cdef void _find_shortest(double value, Decimal* found) noexcept nogil:
 
 
 cdef int write_double(char* text, double value) noexcept nogil:
-    """Writes a number in the shortest form that reads back the same, laid out as Redis 7.2 prints scores: `3`, `0.1`,
-    `0.00001`, `1e-7`, `1.2345678901234e+5`, `1e+100`, `inf`, `-0`. Returns how many characters that are.
+    """Writes a number in the shortest form that round-trips, laid out as Redis 7.2 prints scores: `3`, `0.1`,
+    `0.00001`, `1e-7`, `1.2345678901234e+5`, `1e+100`, `inf`, `-0`. Returns the length.
     """
     cdef Decimal found
     cdef int at = 0, exponent, behind, before
@@ -210,7 +211,7 @@ cdef int write_double(char* text, double value) noexcept nogil:
         return at + 3
     _find_shortest(value, &found)
     exponent = found.power - 1  # of the first digit
-    behind = found.count - found.power  # digits behind the point, when all are written
+    behind = found.count - found.power  # digits after the point, in plain notation
     if behind <= 0 and abs(exponent) < found.count + 7:
         memcpy(text + at, found.digits, found.count)
         memset(text + at + found.count, 48, -behind)
@@ -244,18 +245,18 @@ cdef int write_double(char* text, double value) noexcept nogil:
 
 
 def parse(bytes text not None):
-    """The number that `text` is, None when it is none."""
+    """Parses `text`; None if it is not a number."""
     cdef double value
     return value if parse_double(text, len(text), &value) else None
 
 
 def bound(bytes text not None):
-    """The same of a bound of scores."""
+    """Like `parse`, for a score bound."""
     cdef double value
     return value if parse_bound(text, len(text), &value) else None
 
 
 def text(double value):
-    """A number as clients are told it."""
+    """Formats a number as in replies."""
     cdef char[DOUBLE_BYTES_MAX] shown
     return shown[:write_double(shown, value)]

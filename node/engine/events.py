@@ -20,7 +20,7 @@ class EventClass(IntEnum):
     EVICTED = ord("e")
     MODULE = ord(
         "d"
-    )  # as in Redis, of types that come from a module there: vector sets; nobody is notified of these
+    )  # as in Redis, for types that are modules there (vector sets); no notifications are sent
     NEW = ord("n")
     OVERWRITTEN = ord("o")
     TYPE_CHANGED = ord("c")

@@ -1,14 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 r"""Redis's glob patterns: `*` any bytes, `?` one byte, `[ab]` `[^ab]` `[a-z]` one of a class, `\` escapes.
 
-Every element but `*` matches exactly one byte, so only the last star that was passed need ever take more. The time grows with the
-product of the two lengths at most.
+Every element but `*` matches exactly one byte, so only the most recent star ever needs backtracking. The time
+is at most proportional to the product of the two lengths.
 
-Edges, as in redis-server (command KEYS):
+Edge cases, as in redis-server (command KEYS):
 - the empty string matches the empty pattern only, not even `*`;
-- a class that is not closed ends with the pattern; `[^` is any byte, `[]` none;
-- in a class, `]` ends it even as its first member, a backslash takes the next byte in its case even with `nocase`, and `a-]` is a
-  range; ranges are compared as signed chars, and their ends may be swapped.
+- an unclosed class ends with the pattern; `[^` matches any byte, `[]` matches none;
+- in a class, `]` ends it even as its first member, an escaped byte is case-sensitive even with `nocase`, and
+  `a-]` is a range; ranges are compared as signed chars, and their ends may be swapped.
 """
 
 
@@ -17,7 +17,7 @@ cdef inline signed char _folded(signed char byte, bint nocase) noexcept nogil:
 
 
 cdef bint _is_in_class(const char** pattern, const char* end, signed char byte, bint nocase) noexcept nogil:
-    """Whether the class behind the `[` has the byte; moves behind its `]`."""
+    """Whether the class after the `[` contains the byte; advances past its `]`."""
     cdef const char* at = pattern[0]
     cdef bint is_not = at < end and at[0] == c"^", found = False
     cdef signed char low, high
@@ -40,7 +40,7 @@ cdef bint _is_in_class(const char** pattern, const char* end, signed char byte, 
 
 
 cdef inline bint _matches_one(const char** pattern, const char* end, char byte, bint nocase) noexcept nogil:
-    """Whether the element at the pattern, which is not a star, matches a byte; moves behind it."""
+    """Whether the next pattern element (not a star) matches a byte; advances past the element."""
     cdef const char* at = pattern[0]
     pattern[0] += 1
     if at[0] == c"?":
@@ -54,11 +54,11 @@ cdef inline bint _matches_one(const char** pattern, const char* end, char byte, 
 
 
 cdef bint matches(const char* pattern, size_t pattern_size, const char* text, size_t size, bint nocase) noexcept nogil:
-    """Whether a pattern matches all of a text; with `nocase`, ASCII letters of either case are the same."""
+    """Whether a pattern matches the whole text; `nocase` ignores the case of ASCII letters."""
     cdef const char* end = pattern + pattern_size
     cdef const char* behind_star = NULL
     cdef const char* text_end = text + size
-    cdef const char* tried = NULL  # where the text goes on behind what the last star took
+    cdef const char* tried = NULL  # the end of the text that the last star has consumed
     if not size:
         return not pattern_size
     while text < text_end:

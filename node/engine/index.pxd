@@ -1,4 +1,4 @@
-"""Strings of a command's collections, found by what they are: see index.pyx."""
+"""A temporary hash set of strings, for use within one command: see index.pyx."""
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
@@ -8,7 +8,7 @@ cdef enum:
 
 
 cdef struct Place:
-    const char* text  # NULL: it is free
+    const char* text  # NULL: the entry is free
     uint32_t size
     uint32_t tag
 
@@ -30,7 +30,7 @@ cdef inline uint64_t _word(const char* at) noexcept nogil:
 
 
 cdef inline uint64_t quick_hash(const char* text, size_t size) noexcept nogil:
-    """A hash in less time than `hash_of` takes, whose highest bits are the best ones."""
+    """A faster hash than `hash_of`. Its highest bits are the best mixed."""
     cdef uint64_t mixed = size, last = 0
     cdef uint32_t low, high
     while size > 8:
@@ -53,7 +53,7 @@ cdef inline uint64_t quick_hash(const char* text, size_t size) noexcept nogil:
 
 
 cdef inline Place* find_place(const Index* index, const char* text, size_t size) noexcept nogil:
-    """Where a string stands, or where it is to be put."""
+    """The entry that holds the string, or the free entry to insert it into."""
     cdef uint64_t hashed = quick_hash(text, size)
     cdef size_t at = <size_t> (hashed >> index.shift)
     cdef uint32_t tag = <uint32_t> hashed
@@ -72,7 +72,7 @@ cdef inline bint is_indexed(const Index* index, const char* text, size_t size) n
 
 
 cdef inline bint add_new(Index* index, const char* text, size_t size) noexcept nogil:
-    """Puts in a string, which must stay where it is; False when there is one like it."""
+    """Adds a string, which must not move afterwards; False if an equal one is present."""
     cdef Place* place = find_place(index, text, size)
     if place.text != NULL:
         return False

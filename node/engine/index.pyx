@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Strings of a command's collections, found by what they are.
+"""A temporary hash set of strings, for use within one command.
 
-An index keeps no string: it refers to where they stand, so it is made in no time and lives as long as a command. It has room
-for a number of strings that is known before.
+An index points to its strings instead of copying them, so it is cheap to build and lives only as long as the
+command. Its capacity must be known in advance.
 """
 
 from libc.stdlib cimport free
@@ -11,11 +11,11 @@ from libc.string cimport memset
 from node.engine.memory cimport allocate
 from node.engine.table cimport hash_of
 
-secret = hash_of("elements", 8) | 1  # nobody knows it, so nobody can choose strings that collide
+secret = hash_of("elements", 8) | 1  # unpredictable, so clients cannot choose strings that collide
 
 
 cdef void open_index(Index* index, size_t count) noexcept nogil:
-    """An empty one with room for so many strings. It must stay where it is, and be closed."""
+    """Initialises an empty index for `count` strings. The index must not move, and must be closed."""
     cdef size_t places = 8
     index.shift = 61
     while places < 2 * count:

@@ -1,4 +1,4 @@
-"""Strings in a row, as small collections keep them: each behind its length, which takes one byte, or five from 255 on."""
+"""Length-prefixed strings, as small collections store them. A length takes one byte, or five from 255 up."""
 
 from libc.stdint cimport uint32_t
 from libc.string cimport memcmp, memcpy
@@ -9,12 +9,12 @@ cdef enum:
 
 
 cdef inline size_t item_bytes(size_t size) noexcept nogil:
-    """What a string of this length takes."""
+    """The bytes needed to store a string of this length."""
     return size + (1 if size < LONG_ITEM else LONG_HEAD)
 
 
 cdef inline const char* read_item(const char* item, const char** text, size_t* size) noexcept nogil:
-    """The string at `item`; returns where the next one begins."""
+    """Reads the string at `item`; returns the address of the next item."""
     cdef uint32_t long_size
     size[0] = <unsigned char> item[0]
     text[0] = item + 1
@@ -25,7 +25,7 @@ cdef inline const char* read_item(const char* item, const char** text, size_t* s
 
 
 cdef inline const char* skip_item(const char* item) noexcept nogil:
-    """Where the next one begins."""
+    """The address of the next item."""
     cdef const char* text
     cdef size_t size
     if <unsigned char> item[0] < LONG_ITEM:
@@ -48,7 +48,7 @@ cdef inline char* write_item(char* to, const char* text, size_t size) noexcept n
 
 
 cdef inline const char* find_item(const char* item, const char* end, const char* text, size_t size, size_t* place) noexcept nogil:
-    """Where a string begins among those up to `end`, NULL when it is not there; `place` tells how many stand before it."""
+    """The item before `end` that equals `text`, or NULL. Sets `place` to its index."""
     cdef size_t before = 0
     if size >= LONG_ITEM:
         return _find_long(item, end, text, size, place)

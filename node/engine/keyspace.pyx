@@ -1,11 +1,11 @@
 # cython: language_level=3
-"""What a database keeps that commands touch each time; all else of it is `node.keyspace.database`'s."""
+"""The part of a database that every command touches. The rest is in `node.keyspace.database`."""
 
 from libc.stdint cimport INT64_MAX
 
 
 cdef Limits limits_of(limits):
-    """Those of `node.values.limits`."""
+    """Copies the limits from `node.values.limits` into a C struct."""
     cdef Limits small
     small.zset_entries = limits.zset_max_listpack_entries
     small.zset_value = limits.zset_max_listpack_value
@@ -28,11 +28,11 @@ cdef Limits limits_of(limits):
 
 
 cdef class Keyspace:
-    """Keys by slot, counters, and limits, without a Python object for a number."""
+    """Keys by slot, counters and limits. Numbers are C fields, not Python objects."""
 
     @property
     def limits(self):
-        """Up to where collections are compact: see node.values.limits."""
+        """The size limits of the compact encodings: see node.values.limits."""
         return self._limits
 
     @limits.setter

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The arithmetic of INCRBYFLOAT and HINCRBYFLOAT, which is C's `long double`: 10.50 + 0.1 must be 10.6, and a digit more is a
-visible difference.
+"""The arithmetic of INCRBYFLOAT and HINCRBYFLOAT. It uses C's `long double`: 10.50 + 0.1 must be 10.6, and
+clients would see an extra digit.
 
-Source: the INCRBYFLOAT page; object.c and util.c of Redis 7.2 for which texts are numbers, and how one is written.
+Source: the INCRBYFLOAT page; object.c and util.c of Redis 7.2 for parsing and formatting.
 """
 
 from libc.errno cimport ERANGE, errno
@@ -50,7 +50,7 @@ cdef bint is_finite(long double value) noexcept nogil:
 
 
 cdef bint parse_long_double(const char* text, size_t size, long double* value) noexcept nogil:
-    """Whether `text` is a number, and in range. Infinity, spelled out, is one."""
+    """Parses `text`; False unless it is a number in range. Infinity is accepted if spelled out."""
     cdef char[LONG_DOUBLE_BYTES_MAX] copied
     cdef char* end
     if not 0 < size < LONG_DOUBLE_BYTES_MAX or text[0] == c" " or 9 <= text[0] <= 13:
@@ -65,9 +65,9 @@ cdef bint parse_long_double(const char* text, size_t size, long double* value) n
 
 
 cdef bint _write_decimals(char* text, long double value, int* size) noexcept nogil:
-    """As printf does with 17 decimals, but quickly, and without a sign; False for a number of too many digits for that.
+    """A fast equivalent of printf with 17 decimals, without a sign; False if the number has too many digits.
 
-    What is behind the point is an integer of at most 64 bits, divided by a power of two.
+    The fraction is treated as an integer of at most 64 bits, divided by a power of two.
     """
     cdef uint64_t whole, bits, decimals = 0
     cdef long double rest
@@ -79,7 +79,7 @@ cdef bint _write_decimals(char* text, long double value, int* size) noexcept nog
     bits = <uint64_t> rest
     if <long double> bits != rest:
         return False
-    if exponent > -63:  # else there are no 17 decimals that are not 0
+    if exponent > -63:  # otherwise all 17 decimals are 0
         decimals = decimals_of(bits, 64 - exponent)
     size[0] = write_integer(text, whole + decimals // TENS)
     text[size[0]] = c"."
@@ -92,7 +92,7 @@ cdef bint _write_decimals(char* text, long double value, int* size) noexcept nog
 
 
 cdef int write_long_double(char* text, long double value) noexcept nogil:
-    """Writes a finite number with at most 17 decimals; returns how many characters."""
+    """Writes a finite number with at most 17 decimals; returns the length."""
     cdef bint is_negative = signbit(value) != 0
     cdef int size
     text[0] = c"-"

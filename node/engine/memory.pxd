@@ -1,4 +1,4 @@
-"""Memory for records, and for all else that the engine keeps: see memory.pyx."""
+"""Allocation of records and of all other engine memory: see memory.pyx."""
 
 cdef extern from *:
     void prefetch "__builtin_prefetch"(const void* place) noexcept nogil
@@ -6,10 +6,10 @@ cdef extern from *:
 
 cdef enum:
     STEP_BYTES = 8
-    FINE_STEP_BYTES = 4  # of blocks from STEP_BYTES to FINE_BYTES_MAX
+    FINE_STEP_BYTES = 4  # for blocks from STEP_BYTES to FINE_BYTES_MAX
     FINE_BYTES_MAX = 64
     PAGE_BYTES = 16384
-    BLOCK_BYTES_MAX = 512  # longer ones are the C library's
+    BLOCK_BYTES_MAX = 512  # larger blocks come from malloc
 
 
 cdef inline size_t block_bytes(size_t size) noexcept nogil:
@@ -22,7 +22,7 @@ cdef inline size_t block_bytes(size_t size) noexcept nogil:
 
 
 cdef inline void approach_block(const char* block) noexcept nogil:
-    """Brings a block that will be given back, and its page's counts, into the processor's cache."""
+    """Prefetches a block that is about to be freed, and its page's header."""
     prefetch(block)
     prefetch(<const void*> (<size_t> block & ~<size_t> (PAGE_BYTES - 1)))
 

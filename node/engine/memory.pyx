@@ -1,15 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Memory for records, in steps of 8 bytes, the shortest in steps of 4. A block whose size is a multiple of 8 is aligned to 8.
+"""The allocator for records. Sizes are rounded up to 8 bytes, the smallest to 4. A block whose size is a
+multiple of 8 is aligned to 8.
 
-Most records are short: 24 bytes hold a name and a value of ten letters each. Allocators that serve everybody round up to 16, and
-the C library keeps a book beside each piece. A record knows its own size, so whoever gives its block back says how long it is,
-and nothing else need be kept.
+Most records are short: 24 bytes hold a key and a value of ten letters each. General-purpose allocators round
+up to 16, and the C library adds a header to each allocation. A record knows its own size, so the caller
+passes the size when it frees a block, and no header is needed.
 
-Blocks of one size share pages. A page whose last block came back is the kernel's again at once (its address stays ours), so
-memory falls with the keys. One thread at a time may ask for memory.
+Blocks of one size share pages. An empty page is returned to the kernel at once (its address stays mapped), so
+memory use falls as keys are removed. Only one thread at a time may allocate.
 
-Nothing here fails. When the system gives no more, a reserve is given up, and the node ends in order (`is_exhausted`); when that is
-used up too, the process ends at once, as those of Redis do. What a client may make long is limited where it is asked for.
+Allocation never fails. When the system runs out of memory, a reserve is released and the node shuts down
+cleanly (`is_exhausted`). If the reserve runs out too, the process aborts, as Redis does. Sizes that a client
+controls are limited where they are requested.
 """
 
 import os
@@ -36,30 +38,30 @@ cdef enum:
 
 
 cdef struct Region:
-    Region* next  # with free pages
+    Region* next  # the next region with free pages
     char* start
     uint64_t free  # a bit for each page
 
 
 cdef struct Page:  # its blocks follow
-    Page* next  # of the same size, with room
+    Page* next  # the next page with free blocks of this size
     Page* before
     Region* region
-    char* given_back  # a block, in which the address of the next one stands
+    char* given_back  # head of the free list; each free block holds the address of the next
     uint32_t count  # of blocks in use
-    uint32_t fresh  # where the part begins that was never in use
+    uint32_t fresh  # offset of the part that was never used
 
 
-cdef Page* _roomy[SIZES]  # the first of each size
+cdef Page* _roomy[SIZES]  # for each size, the first page with free blocks
 cdef Region* _regions  # with free pages
 cdef size_t _used_bytes, _held_bytes
 cdef void* _reserve = mmap(NULL, RESERVE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)  # addresses alone
-# A sanitizer must know the bounds of each block, and so allocates them all.
+# A sanitizer must know the bounds of each block, so under one all blocks come from malloc.
 cdef size_t _longest = 0 if os.environ.get("PYTHONMALLOC", "").startswith("malloc") else BLOCK_BYTES_MAX
 
 
 cdef void _give_reserve(size_t size) noexcept nogil:
-    """Makes some room, once: enough to end in order, which who serves clients sees to. Else the process ends here."""
+    """Releases the reserve, so that the serving loop can shut down cleanly. A second call aborts."""
     global _reserve
     if _reserve == NULL:
         fprintf(stderr, "Out of memory: %zu bytes could not be allocated\n", size)
@@ -69,12 +71,12 @@ cdef void _give_reserve(size_t size) noexcept nogil:
 
 
 cdef bint is_exhausted() noexcept nogil:
-    """Whether the system gives no more memory, and the node has to end."""
+    """Whether the system is out of memory, so the node must shut down."""
     return _reserve == NULL
 
 
 cdef void* allocate(size_t size) noexcept nogil:
-    """Memory of the C library, to be freed with `free`."""
+    """Like `malloc`, but never NULL. Release the memory with `free`."""
     cdef void* memory = malloc(size)
     while memory == NULL:
         _give_reserve(size)
@@ -83,7 +85,7 @@ cdef void* allocate(size_t size) noexcept nogil:
 
 
 cdef void* resized(void* memory, size_t size) noexcept nogil:
-    """The same memory (NULL: none) with another size; it may have moved."""
+    """Like `realloc`, but never NULL. `memory` may be NULL, and may move."""
     cdef void* moved = realloc(memory, size)
     while moved == NULL:
         _give_reserve(size)
@@ -92,7 +94,7 @@ cdef void* resized(void* memory, size_t size) noexcept nogil:
 
 
 def in_use() -> tuple[int, int]:
-    """Bytes in blocks that are in use, and in their pages."""
+    """The bytes in allocated blocks, and the bytes in their pages."""
     return _used_bytes, _held_bytes
 
 
@@ -125,7 +127,7 @@ cdef char* take_block(size_t size) noexcept nogil:
 
 
 cdef void give_block(char* block, size_t size) noexcept nogil:
-    """Gives back a block that was taken with a size that `block_bytes` rounds to the same."""
+    """Frees a block. `size` must round (`block_bytes`) to the same size as when it was allocated."""
     cdef Page* page = <Page*> (<size_t> block & ~<size_t> (PAGE_BYTES - 1))
     cdef bint was_full
     global _used_bytes
@@ -141,12 +143,12 @@ cdef void give_block(char* block, size_t size) noexcept nogil:
     if was_full:
         _link(page, size)
     elif page.count == 0 and (page.next != NULL or page.before != NULL):
-        _unlink(page, size)  # the only one with room stays: the next block would need one again
+        _unlink(page, size)  # the last page with free blocks is kept for the next allocation
         _free_page(page)
 
 
 cdef void give_pages(char* start, size_t size) noexcept nogil:
-    """The system may have the whole pages in this part of a long block, whose content is not needed any more."""
+    """Returns the whole pages in this range of a large block to the kernel. Their content is lost."""
     cdef size_t first = (<size_t> start + SYSTEM_PAGE_BYTES - 1) & ~<size_t> (SYSTEM_PAGE_BYTES - 1)
     cdef size_t last = (<size_t> start + size) & ~<size_t> (SYSTEM_PAGE_BYTES - 1)
     if last > first:
@@ -203,8 +205,8 @@ cdef void _free_page(Page* page) noexcept nogil:
 
 
 cdef Region* _new_region() noexcept nogil:
-    """Addresses for pages, which take no memory before they are used."""
-    cdef size_t size = (REGION_PAGES + 1) * PAGE_BYTES  # one more, since pages begin at multiples of their size
+    """Maps address space for pages. They take no memory until they are used."""
+    cdef size_t size = (REGION_PAGES + 1) * PAGE_BYTES  # one extra, to align the pages to their size
     cdef Region* region = <Region*> allocate(sizeof(Region))
     cdef void* start
     global _regions

@@ -1,4 +1,4 @@
-"""Integers as text and back, the way the keyspace and the protocol write them."""
+"""Parsing and formatting of integers, in the form that the keyspace and the protocol use."""
 
 from libc.stdint cimport int64_t, uint64_t
 

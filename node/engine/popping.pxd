@@ -1,4 +1,4 @@
-"""What LMPOP, ZMPOP and those that wait are told: see popping.pyx."""
+"""The arguments of LMPOP, ZMPOP and their blocking variants: see popping.pyx."""
 
 from libc.stdint cimport int64_t
 
@@ -6,7 +6,7 @@ from node.engine.request cimport Request
 
 
 cdef struct Wanted:
-    int first, end  # the words that are keys
+    int first, end  # the range of arguments that are keys
     bint from_start
     int64_t count
 

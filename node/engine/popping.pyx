@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What LMPOP, ZMPOP and those that wait are told: keys, from which end of the first that exists to take, and how many."""
+"""The arguments of LMPOP, ZMPOP and their blocking variants: the keys, the end to pop from, and the count."""
 
 from node.engine.numbers cimport parse_integer
 
 
 cdef bint read_wanted(Request request, int numkeys_at, const char* start, const char* end, Wanted* wanted) noexcept nogil:
-    """Reads all from the number of keys on; `start` and `end` are the words for the two ends. False when the request is refused."""
+    """Parses the arguments from numkeys on; `start` and `end` name the two ends. False if refused."""
     cdef int64_t numkeys
     cdef int where
     wanted.count = 1

@@ -1,4 +1,4 @@
-"""Records of a table in order: see ranking.pyx."""
+"""A sorted index of a table's records: see ranking.pyx."""
 
 from libc.stdint cimport uint16_t
 
@@ -10,16 +10,16 @@ cdef struct Entry:
 
 cdef struct Chunk:
     Entry* memory
-    uint16_t first, count, room  # `first` places stand empty before the entries
+    uint16_t first, count, room  # `first`: the number of unused positions before the entries
 
 
-cdef struct Ranking:  # zeros: an empty one
+cdef struct Ranking:  # all zeros: empty
     Chunk* chunks
     Py_ssize_t size, room  # of chunks
     Py_ssize_t count  # of entries
 
 
-cdef struct Place:  # of an entry
+cdef struct Place:  # the position of an entry
     Py_ssize_t chunk, at
 
 
@@ -32,7 +32,7 @@ cdef inline Entry* entry_in(const Ranking* ranking, const Place* place) noexcept
 
 
 cdef inline void move_on(const Ranking* ranking, Place* place) noexcept nogil:
-    """To the next entry."""
+    """Advances to the next entry."""
     place.at += 1
     if place.at == ranking.chunks[place.chunk].count:
         place.chunk += 1
@@ -40,7 +40,7 @@ cdef inline void move_on(const Ranking* ranking, Place* place) noexcept nogil:
 
 
 cdef inline void move_back(const Ranking* ranking, Place* place) noexcept nogil:
-    """To the one before; in front of the first there is no place."""
+    """Steps back to the previous entry. Before the first entry, `place` is invalid."""
     if place.at == 0:
         place.chunk -= 1
         place.at = ranking.chunks[place.chunk].count if place.chunk >= 0 else 0

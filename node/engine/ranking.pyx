@@ -1,12 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Records of a table in order: members of a big sorted set by their scores, fields of a big hash by their deadlines.
+"""A sorted index of a table's records: a big sorted set's members by score, a big hash's fields by deadline.
 
-An entry is a score and a record, so keys are compared only among equal scores. They are stored once: an entry takes 16 bytes.
+An entry is a score and a pointer to a record, so keys are compared only when scores are equal. Keys are not
+duplicated: an entry takes 16 bytes.
 
-Entries stand in chunks of some hundred. A change moves those on its shorter side, so that taking the first or the last costs
-nothing. A full chunk is split, two small neighbours are joined. A rank is counted over the chunks' sizes, from the nearer end.
+Entries are stored in chunks of a few hundred. A change shifts the shorter side of its chunk, so removing the
+first or last entry costs nothing. A full chunk is split, and two small neighbours are merged. A rank is found
+by summing chunk sizes from the nearer end.
 
-Who changes the table keeps this order: an entry goes before its record is changed or freed, and comes after it was made.
+Callers must remove an entry before changing or freeing its record, and add it only after creating the record.
 """
 
 from libc.stdint cimport uint16_t
@@ -20,11 +22,11 @@ from node.engine.records cimport key_bytes, key_of
 cdef enum:
     CHUNK_ENTRIES = 512
     HALF_ENTRIES = 256
-    FILLED_ENTRIES = 384  # of a chunk that is made of many at once
+    FILLED_ENTRIES = 384  # per chunk, in a bulk load
     JOIN_BELOW = 128
-    CLOSED_CHUNKS = 256  # that are freed at a time
-    SPARE_ENTRIES = 8  # room that a chunk gets beyond a quarter more
-    BLOCK_BYTES = 8  # what the allocator adds to a block
+    CLOSED_CHUNKS = 256  # freed per step
+    SPARE_ENTRIES = 8  # a chunk grows by a quarter plus this many
+    BLOCK_BYTES = 8  # the allocator's overhead per block
 
 
 cdef inline bint _is_before(const Entry* entry, double score, const char* member, size_t size) noexcept nogil:
@@ -39,14 +41,14 @@ cdef inline bint _is_before(const Entry* entry, double score, const char* member
 
 
 cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil:
-    """Puts in a record of the table."""
+    """Adds a record of the table."""
     cdef Place place
     cdef Entry* entry
     if not ranking.size:
         _new_chunk(ranking, 0, SPARE_ENTRIES)
     _seek(ranking, score, key_of(record), key_bytes(record), &place)
     if ranking.chunks[place.chunk].count == CHUNK_ENTRIES:
-        if place.at == CHUNK_ENTRIES:  # behind all others
+        if place.at == CHUNK_ENTRIES:  # after all others
             _new_chunk(ranking, place.chunk + 1, HALF_ENTRIES)
             place.chunk, place.at = place.chunk + 1, 0
         else:
@@ -60,7 +62,7 @@ cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil
 
 
 cdef void take_entry(Ranking* ranking, const char* record, double score) noexcept nogil:
-    """Takes out a record that is there, with this score."""
+    """Removes the entry of a record, which must be present with this score."""
     cdef Place place
     cdef Chunk* chunk
     cdef Entry* entries
@@ -79,14 +81,14 @@ cdef void take_entry(Ranking* ranking, const char* record, double score) noexcep
 
 
 cdef Entry* entry_of(const Ranking* ranking, const char* record, double score) noexcept nogil:
-    """That of a record that is there, with this score: another record of the same name can take its place."""
+    """The entry of a record that is present with this score. The caller may swap in a record of that name."""
     cdef Place place
     _seek(ranking, score, key_of(record), key_bytes(record), &place)
     return entry_in(ranking, &place)
 
 
 cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
-    """Takes out those from the rank `start`, which must be there, to before `stop`."""
+    """Removes the entries from rank `start`, which must exist, up to but not including `stop`."""
     cdef Place place
     cdef Chunk* chunk
     cdef Py_ssize_t gone, left = stop - start, at
@@ -111,7 +113,7 @@ cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noex
 
 
 cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member, size_t size) noexcept nogil:
-    """How many entries come before this one, which need not be there."""
+    """How many entries sort before this score and member, which need not be present."""
     cdef Place place
     cdef Py_ssize_t rank, at
     if not ranking.count:
@@ -129,7 +131,7 @@ cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member
 
 
 cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* place) noexcept nogil:
-    """Where the entry of a rank is, which must be there."""
+    """Finds the position of the entry with this rank, which must exist."""
     cdef Py_ssize_t at = 0, before = 0
     if 2 * rank < ranking.count:
         while rank - before >= ranking.chunks[at].count:
@@ -144,7 +146,7 @@ cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* place) noexcept
 
 
 cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcept nogil:
-    """Puts entries that are in order into an empty ranking."""
+    """Loads sorted entries into an empty ranking."""
     cdef Py_ssize_t done = 0, size
     cdef Chunk* chunk
     while done < count:
@@ -166,7 +168,7 @@ cdef int _compare(const void* one, const void* other) noexcept nogil:
 
 
 cdef void sort_entries(Entry* entries, Py_ssize_t count) noexcept nogil:
-    """No member may be there twice."""
+    """Sorts the entries. Members must be unique."""
     cdef Py_ssize_t at
     for at in range(1, count):
         if _compare(&entries[at - 1], &entries[at]) > 0:
@@ -175,7 +177,7 @@ cdef void sort_entries(Entry* entries, Py_ssize_t count) noexcept nogil:
 
 
 cdef bint close_chunks(Ranking* ranking) noexcept nogil:
-    """Frees some, the last ones first; False when nothing is left."""
+    """Frees some chunks, starting from the end; False when none are left."""
     cdef Py_ssize_t kept = max(ranking.size - CLOSED_CHUNKS, 0)
     while ranking.size > kept:
         ranking.size -= 1
@@ -188,7 +190,7 @@ cdef bint close_chunks(Ranking* ranking) noexcept nogil:
 
 
 cdef size_t ranking_bytes(const Ranking* ranking) noexcept nogil:
-    """The memory it takes; members are the table's."""
+    """The ranking's memory, without the members, which belong to the table."""
     cdef Py_ssize_t at
     cdef size_t entries = 0
     for at in range(ranking.size):
@@ -200,7 +202,7 @@ cdef size_t ranking_bytes(const Ranking* ranking) noexcept nogil:
 
 
 cdef void _seek(const Ranking* ranking, double score, const char* member, size_t size, Place* place) noexcept nogil:
-    """Where an entry is, or would stand. There must be a chunk."""
+    """Finds an entry's position, or where it would be inserted. There must be at least one chunk."""
     cdef Py_ssize_t low = 0, high = ranking.size - 1, middle
     cdef const Chunk* chunk
     cdef const Entry* entries
@@ -225,7 +227,7 @@ cdef void _seek(const Ranking* ranking, double score, const char* member, size_t
 
 
 cdef void _open(Chunk* chunk, Py_ssize_t place) noexcept nogil:
-    """Makes a gap for an entry. The chunk is not full."""
+    """Opens a gap for an entry. The chunk must not be full."""
     cdef size_t room
     if chunk.first and (2 * place < chunk.count or chunk.first + chunk.count == chunk.room):
         chunk.first -= 1
@@ -264,7 +266,7 @@ cdef void _split(Ranking* ranking, Py_ssize_t at) noexcept nogil:
 
 
 cdef void _join(Ranking* ranking, Py_ssize_t at) noexcept nogil:
-    """Removes a chunk that is empty, and joins one that is small with the next while both are."""
+    """Removes an empty chunk, or merges a small chunk with the next if that is small too."""
     cdef Chunk* chunk = &ranking.chunks[at]
     cdef size_t total
     cdef Entry* memory

@@ -2,13 +2,13 @@
 
     head        kind and flags, lengths of key and value: 4 bytes, 16 where a length does not fit
     deadline    8 bytes, Unix milliseconds, only with TIMED
-    note        4 bytes about the use of the key, only with NOTED: see use_clock
+    note        4 bytes of access data (LRU or LFU), only with NOTED: see use_clock
     key
     value       a string's bytes; 8 bytes of an integer or a double; a small collection; or a reference to a big value
                 (values.pxd), which the record owns
 
-Nothing in it is aligned but its beginning. A record of a key and a string of ten letters each takes 24 bytes,
-that of such a member of a set 16.
+Only the start of a record is aligned. With a key and a string of ten letters each it takes 24 bytes;
+with a set member of ten letters, 16.
 """
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
@@ -20,17 +20,17 @@ cdef enum:
     STRING = 0  # its bytes are in the record
     INTEGER = 1
     DOUBLE = 2
-    TRUE = 3  # what a member of a set has for a value; takes no room
+    TRUE = 3  # the value of a set member; takes no space
     OTHER = 4  # a small value of another type; TYPE says which
     VALUE = 5  # a big value, which the record refers to
     PACKED = 6  # a small collection of strings; TYPE says which
     INTS = 7  # a small set of integers; TYPE says how wide they are
     KIND = 7
-    TIMED = 8  # it has a deadline, which takes as many bytes
+    TIMED = 8  # has a deadline; the flag's value is also the deadline's size
     LONG = 16  # the lengths take 4 and 8 bytes
-    NOTED = 32  # it has room for a note of its use
+    NOTED = 32  # has space for a note (access data)
     TYPE = 192
-    EDITED = 64  # a STRING of which a part was changed; Redis tells that by its encoding
+    EDITED = 64  # a STRING that was partly modified; Redis shows this in the encoding
 
     SHORT_HEAD_BYTES = 4
     LONG_HEAD_BYTES = 16
@@ -48,7 +48,7 @@ cdef inline size_t key_bytes(const char* record) noexcept nogil:
 
 
 cdef inline size_t value_bytes(const char* record) noexcept nogil:
-    """How long the value is as it stands in the record."""
+    """The length of the value as stored in the record."""
     cdef uint64_t size
     cdef uint16_t short_size
     if record[0] & LONG:
@@ -68,40 +68,40 @@ cdef inline char* value_of(const char* record) noexcept nogil:
 
 
 cdef inline int64_t integer_of(const char* record) noexcept nogil:
-    """Of an INTEGER."""
+    """The value of an INTEGER record."""
     cdef int64_t value
     memcpy(&value, value_of(record), 8)
     return value
 
 
 cdef inline double double_of(const char* record) noexcept nogil:
-    """Of a DOUBLE."""
+    """The value of a DOUBLE record."""
     cdef double value
     memcpy(&value, value_of(record), 8)
     return value
 
 
 cdef inline bint is_big(const char* record) noexcept nogil:
-    """Whether it is a VALUE."""
+    """Whether the record is a VALUE, a reference to a big value."""
     return record[0] & KIND == VALUE
 
 
 cdef inline Value* big_value(const char* record) noexcept nogil:
-    """Of a VALUE."""
+    """The big value that a VALUE record refers to."""
     cdef Value* value
     memcpy(&value, value_of(record), 8)
     return value
 
 
 cdef inline int64_t deadline_of(const char* record) noexcept nogil:
-    """Of a TIMED record."""
+    """The deadline of a TIMED record."""
     cdef int64_t deadline_ms
     memcpy(&deadline_ms, record + (LONG_HEAD_BYTES if record[0] & LONG else SHORT_HEAD_BYTES), 8)
     return deadline_ms
 
 
 cdef inline uint32_t note_of(const char* record) noexcept nogil:
-    """The note of its use, 0 when there is none."""
+    """The record's note (access data), or 0 if it has none."""
     cdef uint32_t note = 0
     if record[0] & NOTED:
         memcpy(&note, key_of(record) - NOTE_BYTES, NOTE_BYTES)
@@ -109,7 +109,7 @@ cdef inline uint32_t note_of(const char* record) noexcept nogil:
 
 
 cdef inline void write_note(char* record, uint32_t note) noexcept nogil:
-    """Of a NOTED record."""
+    """Sets the note of a NOTED record."""
     memcpy(<char*> key_of(record) - NOTE_BYTES, &note, NOTE_BYTES)
 
 

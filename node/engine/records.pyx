@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Making records, freeing them, and their values as Python objects: see records.pxd."""
+"""Creates and frees records, and converts their values to Python objects: see records.pxd."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
@@ -21,7 +21,7 @@ cdef size_t record_bytes(const char* record) noexcept nogil:
 cdef char* _bare_record(
     const char* key, size_t key_size, int kind, size_t value_size, int64_t deadline_ms, char* old
 ) noexcept nogil:
-    """`new_record` whose value is yet to be written."""
+    """Like `new_record`, but leaves the value unwritten."""
     cdef bint is_long = key_size > 255 or value_size > SHORT_VALUE_MAX
     cdef size_t head = LONG_HEAD_BYTES if is_long else SHORT_HEAD_BYTES
     cdef size_t size = head + (DEADLINE_BYTES if deadline_ms else 0) + ((kind & NOTED) >> 3) + key_size + value_size
@@ -59,11 +59,11 @@ cdef inline void _set_value_bytes(char* record, size_t size) noexcept nogil:
 cdef char* new_record(
     const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t deadline_ms, char* old
 ) noexcept nogil:
-    """A record of these; `kind` has the TYPE too, `deadline_ms` is 0 without a deadline. With NOTED beside its kind it has
-    room for a note, which is 0.
+    """Creates a record. `kind` includes the TYPE bits; `deadline_ms` is 0 for no deadline. With NOTED in
+    `kind`, the record gets a note, set to 0.
 
-    The record `old` (NULL: none), whose value must not be an object's any more, is written over where it has the right
-    size, and freed otherwise. `key` and `value` may not point into it. A reference in `value` passes to the record.
+    The record `old` (may be NULL) is reused if it has the right size, and freed otherwise. It must no longer
+    own a big value. `key` and `value` must not point into it. The record takes over a reference in `value`.
     """
     cdef char* record = _bare_record(key, key_size, kind, value_size, deadline_ms, old)
     memcpy(value_of(record), value, value_size)
@@ -71,9 +71,9 @@ cdef char* new_record(
 
 
 cdef char* changed_record(const char* old, int kind, const char* value, size_t value_size) noexcept nogil:
-    """A record of the same key with the same deadline and note and another value; `old` stays as it is.
+    """A new record with the key, deadline and note of `old` and another value; `old` is unchanged.
 
-    With NULL for `value` that is yet to be written.
+    If `value` is NULL, the caller writes the value afterwards.
     """
     cdef char* record = _bare_record(
         key_of(old), key_bytes(old), kind | (old[0] & NOTED), value_size,
@@ -87,9 +87,9 @@ cdef char* changed_record(const char* old, int kind, const char* value, size_t v
 
 
 cdef char* stretched_record(char* old, size_t place, size_t gone, size_t more) noexcept nogil:
-    """The record `old`, whose value has at `place`, instead of the `gone` bytes there, `more` that are yet to be written.
+    """Replaces `gone` bytes at offset `place` of the value with `more` bytes, which the caller then writes.
 
-    `old` is not to be used again.
+    Returns the resulting record; `old` must not be used again.
     """
     cdef char* value = value_of(old)
     cdef size_t size = value_bytes(old), rest = size - place - gone
@@ -107,7 +107,7 @@ cdef char* stretched_record(char* old, size_t place, size_t gone, size_t more) n
 
 
 cdef char* timed_record(char* old, int64_t deadline_ms) noexcept nogil:
-    """The record `old` with another deadline, 0 for none; `old` is not to be used again."""
+    """The record `old` with a new deadline, 0 for none; `old` must not be used again."""
     cdef char* record
     if old[0] & TIMED and deadline_ms:
         memcpy(old + (LONG_HEAD_BYTES if old[0] & LONG else SHORT_HEAD_BYTES), &deadline_ms, DEADLINE_BYTES)
@@ -122,7 +122,7 @@ cdef char* timed_record(char* old, int64_t deadline_ms) noexcept nogil:
 
 
 cdef char* noted_record(char* old) noexcept nogil:
-    """The record `old`, which is not NOTED, with room for a note, which is 0; `old` is not to be used again."""
+    """Adds a note, set to 0, to a record that is not NOTED. Returns the new record and frees `old`."""
     cdef size_t head = key_of(old) - old, rest = key_bytes(old) + value_bytes(old)
     cdef char* record = take_block(head + NOTE_BYTES + rest)
     memcpy(record, old, head)
@@ -134,20 +134,20 @@ cdef char* noted_record(char* old) noexcept nogil:
 
 
 cdef void share_value(const char* record) noexcept nogil:
-    """What the record refers to gets one more owner, which is to be a record with the same value."""
+    """Adds a reference to the record's big value, if any, for another record with the same value."""
     if is_big(record):
         shared(big_value(record))
 
 
 cdef void free_record(char* record) noexcept nogil:
-    """Frees a record, and lets go of what it refers to."""
+    """Frees a record and releases its big value, if any."""
     if is_big(record):
         release(big_value(record))
     give_block(record, record_bytes(record))
 
 
 cdef object value_object(const char* record):
-    """The value as Python code has it: `bytes`, `int`, … It is not a value of a type of the engine (values.pyx)."""
+    """The value as a Python object: `bytes`, `int`, … Not for the engine's registered types (values.pyx)."""
     cdef int kind = record[0] & KIND
     if kind == STRING:
         return PyBytes_FromStringAndSize(value_of(record), value_bytes(record))

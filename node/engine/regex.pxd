@@ -9,15 +9,15 @@ cdef enum:
     BYTES_AND_END = 257
 
 
-cdef struct Regex:  # to be closed
-    Buffer nodes  # of the pattern as a tree
-    Buffer steps  # what the pattern asks of a text, one after the other
+cdef struct Regex:  # the caller closes it
+    Buffer nodes  # the pattern's syntax tree
+    Buffer steps  # the NFA
     Buffer sets  # of bytes
-    Buffer states  # found so far: which steps a text has come to, and where each byte leads
-    Buffer places  # steps of these states
+    Buffer states  # DFA states built so far: each has its NFA steps and a transition for each byte
+    Buffer places  # the steps of these states
     Buffer marks  # for each step, when it was last reached
     uint32_t first, visit, emitted
-    bint has_references  # to what a group matched: it is not to be used
+    bint has_references  # the pattern has back references, and must not be used for matching
 
 
 cdef const char* open_regex(Regex* regex, const char* pattern, size_t size, bint nocase) noexcept nogil

@@ -1,19 +1,20 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-r"""Regular expressions as ARGREP takes them: whether one matches anywhere in a text, byte by byte.
+r"""Regular expressions for ARGREP: tests whether a pattern matches anywhere in a text, byte by byte.
 
-A pattern becomes a tree, the tree a net of steps: read a byte of a set, go on at two places, be at a border. Where a text can be in
-the net is a state. States are made when a text first comes to them and kept with where each byte leads, so that most bytes take
-one look. A text is read once, forward: the time grows with its length times, at worst, the size of the net, which is limited.
+A pattern is parsed into a tree, and the tree is compiled into an NFA. Each of its steps reads a byte of a
+set, forks, or asserts a boundary. A DFA state is a set of steps. States are built on first use and cached
+with their transitions, so most bytes take one lookup. A text is read once, forwards: at worst the time is
+its length times the size of the NFA, which is limited.
 
-The dialect is that of the TRE library, which redis-server uses, with its ways:
+The dialect is that of the TRE library, which redis-server uses, quirks included:
 - alternatives and groups may be empty, `(?i)`, `(?n)`, `(?:…)` and `(?#…)` work, and so do `\w \s \d \b \< \> \x41 \x{41} \Q…\E`;
-- a group that is closed behind `(?i)` ends what follows that, too;
-- settings for approximate matching in braces are read, and the match is exact all the same;
-- `\b` matches at both ends of a text, whatever is there;
-- an escaped letter has no case either where none has, which TRE grants only to patterns of plain text;
-- a `\Q` behind which nothing stands is a zero byte.
+- closing a group after `(?i)` also ends the part that follows the `(?i)`;
+- settings for approximate matching in braces are parsed, but the match is still exact;
+- `\b` always matches at both ends of a text;
+- case-insensitive matching covers escaped letters too, which TRE does only for plain-text patterns;
+- a `\Q` at the very end stands for a zero byte.
 
-Source: TRE's page of its syntax; redis-server 8.8 for the edges.
+Source: TRE's syntax page; redis-server 8.8 for the edge cases.
 """
 
 from libc.string cimport memcmp, memcpy, memset, strlen
@@ -22,17 +23,17 @@ from node.engine.buffer cimport append, close, reserve
 
 
 cdef enum:
-    # What a node is
+    # Kinds of nodes
     EMPTY = 0
     BYTES = 1  # one of the set `a`
     BORDER = 2  # of the kind `a`
     ROW = 3  # `a`, then `b`
     EITHER = 4
-    TIMES = 5  # `a`, from `low` to `high` times; FOREVER: without end
-    # A step besides; BYTES and BORDER go on at `next`
-    FORK = 6  # at `next` and at `other`
+    TIMES = 5  # `a`, from `low` to `high` times; FOREVER: no upper limit
+    # Further kinds, for steps only; BYTES and BORDER steps continue at `next`
+    FORK = 6  # continues at both `next` and `other`
     FOUND = 7
-    NOWHERE = 0  # the first step, which leads no further
+    NOWHERE = 0  # the first step, a dead end
 
     FOREVER = -1
     STEPS_MAX = 4096
@@ -40,7 +41,7 @@ cdef enum:
     STATES_MAX = 256
     REPEATED_MAX = 255
 
-    # Borders
+    # Boundaries
     LINE_START = 0
     LINE_END = 1
     WORD_BORDER = 2
@@ -48,15 +49,15 @@ cdef enum:
     WORD_START = 4
     WORD_END = 5
 
-    # What stands before or behind a place
+    # What precedes or follows a position
     TEXT_EDGE = 0
     LETTER = 1
     OTHER_BYTE = 2
 
-    # Where a byte leads
+    # Transitions
     UNKNOWN = 0
     MATCHES = 1
-    NOTHING = 2  # the END
+    NOTHING = 2  # no match at the END
     FIRST_STATE = 3
     END = 256
 
@@ -78,7 +79,7 @@ cdef const char* BAD_CLASS = b"Unknown character class name"
 cdef struct Node:
     int kind, a, b, low, high
     bint may_be_empty
-    bint has_borders  # where it takes nothing
+    bint has_borders  # on the path that matches the empty string
 
 
 cdef struct Step:
@@ -91,8 +92,8 @@ cdef struct Set:
 
 
 cdef struct State:
-    uint32_t start, count  # its steps among `places`
-    uint8_t before  # what stands before the place
+    uint32_t start, count  # the range of its steps in `places`
+    uint8_t before  # what precedes the position
     uint16_t[BYTES_AND_END] next
 
 
@@ -133,7 +134,7 @@ cdef bint _is_named(const unsigned char* name, size_t size, const char* wanted) 
 
 
 cdef bint _add_class(Set* set, const unsigned char* name, size_t size) noexcept nogil:
-    """Adds what a class like `alpha` has; False when there is none of this name."""
+    """Adds the bytes of a class such as `alpha`; False if the name is unknown."""
     cdef int byte
     cdef bint is_in, is_digit, is_graph
     for byte in range(256):
@@ -169,7 +170,7 @@ cdef bint _add_class(Set* set, const unsigned char* name, size_t size) noexcept 
     return True
 
 
-# The tree. Where a part of the pattern is wrong, `error` is set, and what is returned means nothing.
+# Parsing. On a syntax error these set `error`, and their return value is meaningless.
 
 
 cdef int _node(Parser* parser, int kind, int a, int b) noexcept nogil:
@@ -215,7 +216,7 @@ cdef inline bint _sees(const Parser* parser, int ahead, char byte) noexcept nogi
 
 
 cdef int _whole(Parser* parser) noexcept nogil:
-    """Branches between bars, up to the end or behind the parenthesis that closes a group."""
+    """Parses branches separated by `|`, up to the end or past the parenthesis that closes a group."""
     cdef int found = _branch(parser)
     while parser.error == NULL and parser.at < parser.end and not parser.options & LITERAL:
         if parser.at[0] == c"|":
@@ -250,7 +251,7 @@ cdef int _times(Parser* parser, int node, int low, int high) noexcept nogil:
 
 
 cdef int _piece(Parser* parser) noexcept nogil:
-    """An atom, and how often it comes."""
+    """Parses an atom and its quantifiers."""
     cdef int found
     cdef unsigned char sign
     if parser.options & LITERAL:
@@ -271,7 +272,7 @@ cdef int _piece(Parser* parser) noexcept nogil:
 
 
 cdef void _end_repeat(Parser* parser) noexcept nogil:
-    """A question mark asks for few repetitions, which matters to those who want to know what matched."""
+    """Skips the `?` of a lazy quantifier, which affects only what is matched, not whether."""
     if _sees(parser, 0, c"?"):
         parser.at += 1
     elif _sees(parser, 0, c"*") or _sees(parser, 0, c"+"):
@@ -279,7 +280,7 @@ cdef void _end_repeat(Parser* parser) noexcept nogil:
 
 
 cdef int _number(Parser* parser) noexcept nogil:
-    """-1 when there is none."""
+    """Parses a number; -1 if there is none."""
     cdef int number = -1
     while parser.at < parser.end and 48 <= parser.at[0] <= 57:
         number = min(max(number, 0) * 10 + parser.at[0] - 48, 1 << 24)
@@ -288,7 +289,7 @@ cdef int _number(Parser* parser) noexcept nogil:
 
 
 cdef int _braces(Parser* parser, int node) noexcept nogil:
-    """How often an atom comes: `{2}`, `{2,}`, `{2,5}`."""
+    """Parses a repetition count: `{2}`, `{2,}`, `{2,5}`."""
     cdef const unsigned char* start = parser.at
     cdef int low = _number(parser), high = low
     if _sees(parser, 0, c","):
@@ -313,7 +314,7 @@ cdef int _braces(Parser* parser, int node) noexcept nogil:
 
 
 cdef void _skip_errors_allowed(Parser* parser) noexcept nogil:
-    """Passes over settings for approximate matching, like `~1` or `+1,-1,2i+1d<3`."""
+    """Skips settings for approximate matching, like `~1` or `+1,-1,2i+1d<3`."""
     cdef const unsigned char* start = NULL
     cdef unsigned char sign
     while start != parser.at and parser.error == NULL:
@@ -386,7 +387,7 @@ cdef int _literal(Parser* parser) noexcept nogil:
 
 
 cdef int _extension(Parser* parser) noexcept nogil:
-    """`(?i)`, which holds for the rest of the group, `(?i:…)`, and comments."""
+    """Parses `(?i)`, which applies to the rest of the group, `(?i:…)`, and comments."""
     cdef int options = parser.options, before = parser.options, found, bit
     cdef unsigned char byte
     cdef bint is_on = True
@@ -413,7 +414,7 @@ cdef int _extension(Parser* parser) noexcept nogil:
             break
         elif byte == c")":
             break
-        elif byte != c"r" and byte != c"U":  # which change what is told of a match
+        elif byte != c"r" and byte != c"U":  # these affect only how a match is reported
             return _failed(parser, BAD_PATTERN)
     parser.options = options
     found = _whole(parser)
@@ -422,7 +423,7 @@ cdef int _extension(Parser* parser) noexcept nogil:
 
 
 cdef int _escape(Parser* parser) noexcept nogil:
-    """What a backslash begins."""
+    """Parses a backslash escape."""
     cdef unsigned char byte
     cdef int number, digits = 0
     cdef bint is_long
@@ -533,8 +534,9 @@ cdef int _brackets(Parser* parser) noexcept nogil:
     return _bytes_node(parser, &set)
 
 
-# The net. Each part is made when the step behind it is known. A part that may be empty is passed on one way alone, through the borders
-# that it has there: so does TRE, for which `(^|,)?a` wants a border before each `a` without a comma.
+# The NFA, built backwards: each part is made once its next step is known. A part that may be empty has a
+# single empty path, with the boundary assertions on that path. TRE does the same: there `(^|,)?a` requires a
+# boundary before each `a` that has no comma.
 
 
 cdef uint32_t _step(Regex* regex, int kind, int a, uint32_t next, uint32_t other) noexcept nogil:
@@ -557,7 +559,7 @@ cdef uint32_t _fork(Regex* regex, uint32_t next, uint32_t other) noexcept nogil:
 
 
 cdef uint32_t _pass(Regex* regex, int at, uint32_t next) noexcept nogil:
-    """The way to `next` on which a node takes nothing; NOWHERE for one that takes something."""
+    """The path to `next` on which a node consumes nothing; NOWHERE if the node must consume input."""
     cdef Node node = _node_at(regex, at)
     if not node.may_be_empty:
         return NOWHERE
@@ -571,7 +573,7 @@ cdef uint32_t _pass(Regex* regex, int at, uint32_t next) noexcept nogil:
 
 
 cdef uint32_t _take(Regex* regex, int at, uint32_t next) noexcept nogil:
-    """The ways to `next` on which a node takes something."""
+    """The paths to `next` on which a node consumes input."""
     cdef Node node = _node_at(regex, at)
     cdef uint32_t taking
     regex.emitted += 1
@@ -589,7 +591,7 @@ cdef uint32_t _take(Regex* regex, int at, uint32_t next) noexcept nogil:
 
 
 cdef uint32_t _follow(Regex* regex, int at, uint32_t taking, uint32_t any_way) noexcept nogil:
-    """The ways on which a node takes something, or else what is behind it, which goes on at `taking`, or at `any_way`."""
+    """The paths that consume input: through the node to `any_way`, or past the empty node to `taking`."""
     cdef uint32_t first = _take(regex, at, any_way)
     return _fork(regex, first, _pass(regex, at, taking))
 
@@ -619,7 +621,7 @@ cdef uint32_t _repeat(Regex* regex, const Node* node, uint32_t next) noexcept no
 
 
 cdef const char* open_regex(Regex* regex, const char* pattern, size_t size, bint nocase) noexcept nogil:
-    """Returns what is wrong with a pattern, else NULL."""
+    """Compiles a pattern; returns an error message, or NULL on success."""
     cdef Parser parser
     cdef uint32_t found
     cdef int root
@@ -664,7 +666,7 @@ cdef inline int _side(int byte) noexcept nogil:
 
 
 cdef inline bint _is_border(int kind, int before, int behind) noexcept nogil:
-    """Whether a place is such a border, by what stands on its sides."""
+    """Whether a position is a boundary of this kind, given what precedes and follows it."""
     if kind == LINE_START:
         return before == TEXT_EDGE
     if kind == LINE_END:
@@ -679,7 +681,7 @@ cdef inline bint _is_border(int kind, int before, int behind) noexcept nogil:
 
 
 cdef int _state(Regex* regex, const uint32_t* steps, uint32_t count, int before) noexcept nogil:
-    """The state of a text that has come to these steps; it is made if there is none."""
+    """The state for this set of steps, created if it does not exist."""
     cdef State* states = <State*> regex.states.start
     cdef int at, size = <int> (regex.states.size // sizeof(State))
     cdef State state
@@ -696,7 +698,7 @@ cdef int _state(Regex* regex, const uint32_t* steps, uint32_t count, int before)
 
 
 cdef int _lead(Regex* regex, int* at, int byte) noexcept nogil:
-    """Where a byte, or the END, leads from a state. There may be too many states then: all but this one go, and it moves."""
+    """Computes a state's transition for a byte or END. A full cache keeps only this state, updating `at`."""
     cdef uint32_t[2 * STEPS_MAX + 4] open_steps
     cdef uint32_t[STEPS_MAX + 2] reached
     cdef uint32_t* marks = <uint32_t*> regex.marks.start
@@ -757,7 +759,7 @@ cdef bint regex_finds(Regex* regex, const char* text, size_t size) noexcept nogi
 
 
 def regex_matches(bytes pattern not None, bytes text not None, bint nocase=False):
-    """For Python. Raises ValueError, which tells what is wrong with the pattern."""
+    """For Python. Raises ValueError with the reason if the pattern is invalid."""
     cdef Regex regex
     cdef const char* error = open_regex(&regex, pattern, len(pattern), nocase)
     cdef bint found = False

@@ -1,4 +1,4 @@
-"""A request, from its words to its reply, and what others must be told of it: see request.pyx."""
+"""A request: its arguments, its reply, and the changes to propagate. See request.pyx."""
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
@@ -13,78 +13,78 @@ from node.engine.table cimport Table
 cdef enum:
     NOT_RETOLD = -1
 
-    # What a type's commands find at a key
+    # Results of looking up a key of a given type
     REFUSED = -1  # a value of another type
     MISSING = 0
     FOUND = 1
 
 
-cdef struct Key:  # one of the request's, as `find` found it; it holds until another key is stored or removed
+cdef struct Key:  # the result of `find`; valid until another key is stored or removed
     const char* name
     size_t size
     int slot
     uint64_t hashed
-    Table* table  # of its slot; NULL where that never had a key
+    Table* table  # of its slot; NULL if the slot never had a key
     uint64_t* entry
     char* record  # NULL: there is no such key
-    bint was_over  # there was one whose time is over: it is gone, or on a replica hidden
+    bint was_over  # the key had expired: it was deleted, or is hidden on a replica
 
 
 cdef struct Change:
-    const char* event  # by the name that keyspace notifications give it; "": nobody is notified
+    const char* event  # its name in keyspace notifications; "": no notification
     const char* key
     size_t size
     int db
     char kind  # the letter of notify-keyspace-events
 
 
-cdef struct Part:  # of a value that a command has changed: a field of a hash
+cdef struct Part:  # the part of a value that a command changed: a hash field
     const char* name
     size_t size
-    int change  # by its place among the changes
+    int change  # index into the changes
 
 
 cdef class Request:
-    # The words
+    # The arguments
     cdef const char** words
     cdef size_t* sizes
     cdef int count
     cdef int words_room
-    cdef int placed_word, placed_slot  # a key whose slot is known already; 0: none is
+    cdef int placed_word, placed_slot  # a key argument whose slot is already known; 0: none
     # The session
     cdef Keyspace db
     cdef int64_t now_ms
     cdef int version  # of the protocol
-    cdef Rights rights  # of a user that may not do everything, else None
-    cdef bint in_unit  # a transaction or a script has called it
-    cdef bint obeys  # the primary has done it: no limit is asked
+    cdef Rights rights  # of a restricted user, else None
+    cdef bint in_unit  # called from a transaction or a script
+    cdef bint obeys  # the primary has already run it, so limits are not checked
     # The reply
     cdef char* out
     cdef size_t out_bytes
     cdef size_t _out_room
-    # What others must be told
+    # Changes to notify and propagate
     cdef Change* changes
     cdef int change_count
     cdef int _changes_room
     cdef Part* parts
     cdef int part_count
     cdef int _parts_room
-    cdef bint is_followed  # whether replicas, files or anybody else are told at all
-    cdef Buffer retold  # commands that are propagated in place of the request, encoded
-    cdef int retold_count  # of them; NOT_RETOLD: the request itself is propagated
-    cdef bint has_expired  # keys whose time was over, which node.keyspace.changes knows of
-    cdef Buffer refusal  # why nothing was done, beginning with its code; empty: it was
-    cdef bint waits  # for a key, since there is nothing to take now
+    cdef bint is_followed  # whether anything consumes propagated commands: replicas, files or others
+    cdef Buffer retold  # encoded commands to propagate instead of the request
+    cdef int retold_count  # how many; NOT_RETOLD: the request itself is propagated
+    cdef bint has_expired  # expired keys were found; node.keyspace.changes has them
+    cdef Buffer refusal  # the error message, starting with its code; empty: no error
+    cdef bint waits  # the client must block on a key: there is nothing to take now
     cdef int64_t wait_until_ms  # 0: for ever
-    cdef bint can_wait  # else a handler that `waits` has changed nothing, and will be called where its client can
-    cdef bint tries_again  # for a client that has waited: it has changed nothing if there is still nothing to take
-    # Ways of this node
+    cdef bint can_wait  # if not, a handler that `waits` changes nothing and is rerun where blocking works
+    cdef bint tries_again  # a retry for a blocked client: changes nothing if there is still nothing to take
+    # Node settings
     cdef uint64_t random
-    cdef int noted  # NOTED while the use of keys is noted, else 0
-    cdef bint notes_new  # keys that come to be are changes, too
-    cdef bint notes_replaced  # so are values in whose place another comes, and types that change with them
-    cdef bint notes_parts  # changes come with the parts that they concern
-    cdef object on_missed  # told of keys that are not there, with the database's number; None: nobody
+    cdef int noted  # NOTED while key accesses are recorded, else 0
+    cdef bint notes_new  # also record the creation of a key as a change
+    cdef bint notes_replaced  # also record overwritten values, and the type changes they cause
+    cdef bint notes_parts  # record which parts each change affects
+    cdef object on_missed  # called with each missing key and the database's number; may be None
 
     cdef void begin(self) noexcept nogil
     cdef void make_room(self, int count) noexcept nogil
@@ -138,7 +138,7 @@ cdef class Request:
 
 
 cdef inline int of_type(Request request, const Key* key, bint (*is_of_type)(const char* record) noexcept nogil) noexcept nogil:
-    """What a type's command finds at a key that was looked for: FOUND, MISSING, or REFUSED for a value of another type."""
+    """Checks the type of a looked-up key: FOUND, MISSING, or REFUSED if it holds another type."""
     if key.record == NULL:
         return MISSING
     if is_of_type(key.record):
@@ -147,5 +147,5 @@ cdef inline int of_type(Request request, const Key* key, bint (*is_of_type)(cons
     return REFUSED
 
 
-# Runs a command whole: the reply, or why not, and all changes are in the request then. What it returns means nothing.
+# Runs a command. The reply or error and all changes end up in the request. The return value is ignored.
 ctypedef int (*Handler)(Request request) noexcept nogil

@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A request, from its words to its reply, and what others must be told of it.
+"""A request: its arguments, its reply, and the changes to propagate.
 
-A handler gets the words, looks for keys, changes what it finds, and writes the reply. What it changed it notes (`changed`), and
-where replicas must be told something else than the request itself, that too (`retell`). Who has called it applies both: a
-client's connection, a transaction, a script, the stream of a primary, a file, or Python.
+A handler gets the arguments, looks up keys, changes their values, and writes the reply. It records each
+change (`changed`), and any commands that replicas must get instead of the request (`retell`). The caller
+applies both. It may be a client's connection, a transaction, a script, a primary's stream, a file, or Python.
 
 A handler that refuses a request has changed nothing.
 """
@@ -40,7 +40,7 @@ cdef enum:
 
 
 cdef class Request:
-    """The one at hand: the same object serves one after the other."""
+    """The current request. The same object is reused for one request after another."""
 
     def __cinit__(self):
         self._out_room = FIRST_OUT_BYTES
@@ -61,14 +61,14 @@ cdef class Request:
         close(&self.refusal)
 
     cdef void begin(self) noexcept nogil:
-        """To be called before a handler."""
+        """Resets the request; call it before each handler."""
         self.change_count = self.part_count = 0
         self.retold_count = NOT_RETOLD
         self.has_expired = self.waits = False
         self.refusal.size = 0
 
     cdef void make_room(self, int count) noexcept nogil:
-        """For so many words."""
+        """Ensures capacity for `count` arguments."""
         if count > self.words_room:
             self.words = <const char**> resized(self.words, count * sizeof(char*))
             self.sizes = <size_t*> resized(self.sizes, count * sizeof(size_t))
@@ -77,19 +77,19 @@ cdef class Request:
     # Keys
 
     cdef void select(self, int index) noexcept nogil:
-        """Keys are those of this database from here on; `Key`s of another one stay what they are."""
+        """Switches to this database. `Key`s found in another database stay valid."""
         if index != self.db.index:
             with gil:
                 self.db = self.db.databases[index]
 
     cdef Table* table_of(self, int slot) noexcept nogil:
-        """The keys of a slot, NULL while it never had one."""
+        """The table of a slot's keys; NULL if the slot never had a key."""
         cdef PyObject* partition = table_at(self.db.slots, slot)
         return NULL if partition == NULL else &(<Partition> partition).data
 
     cdef void approach_keys(self, int word, int step) noexcept nogil:
-        """Brings what looking for the keys at each `step`th word from `word` on will touch into the processor's cache, for all at the
-        same time: one after the other, each would wait for the memory several times.
+        """Prefetches for the lookup of every `step`th argument from `word` on. Done together, the memory
+        accesses overlap; otherwise each lookup would stall several times.
         """
         cdef const Table* table
         while word < self.count:
@@ -99,7 +99,7 @@ cdef class Request:
             word += step
 
     cdef bint find(self, Key* key, int word) noexcept nogil:
-        """Looks for the key that stands at `word`; False when there is none, or its time is over."""
+        """Looks up the key in argument `word`; False if it is missing or expired."""
         key.name, key.size = self.words[word], self.sizes[word]
         key.slot = self.placed_slot if word == self.placed_word else slot_of(key.name, key.size)
         key.hashed = hash_of(key.name, key.size)
@@ -117,20 +117,20 @@ cdef class Request:
         return True
 
     cdef bint find_hidden(self, Key* key) noexcept nogil:
-        """After `find`: whether the key is there all the same, on a replica whose primary has yet to say that its time is over."""
+        """After `find`: whether the key exists, counting expired keys that a replica only hides."""
         if key.was_over:
             key.entry = find_entry(key.table, key.name, key.size, key.hashed)
             key.record = NULL if key.entry == NULL else record_at(key.entry)
         return key.record != NULL
 
     cdef bint expires(self, Key* key) noexcept nogil:
-        """Whether a key whose time is over is gone now, or hidden."""
+        """Handles a key past its deadline; returns whether it is now deleted or hidden."""
         with gil:
             self.has_expired = True
             return self.db.expire_found(PyBytes_FromStringAndSize(key.name, key.size), key.slot)
 
     cdef bint read(self, Key* key, int word) noexcept nogil:
-        """The same for a command that reads, which counts as a hit or a miss."""
+        """Like `find`, for read commands: counts a hit or a miss."""
         if self.find(key, word):
             self.db.hits += 1
             return True
@@ -141,12 +141,12 @@ cdef class Request:
         return False
 
     cdef void put(self, Key* key, int kind, const void* value, size_t size) noexcept nogil:
-        """Stores a value for a key that was looked for; see `new_record` for both. It has no deadline then."""
+        """Stores a value at a looked-up key and clears its deadline. See `new_record` for the parameters."""
         cdef const char* type_before
         kind |= self.noted
         if key.record != NULL:
             type_before = self.type_before(key)
-            kind |= key.record[0] & NOTED  # the note goes on to the new value
+            kind |= key.record[0] & NOTED  # the new value inherits the note
             self._forget(key)
             store_at(key.table, key.entry, key.name, key.size, key.hashed, kind, <const char*> value, size)
             key.record = record_at(key.entry)
@@ -172,12 +172,12 @@ cdef class Request:
         self.db.count -= 1
 
     cdef void remove(self, Key* key) noexcept nogil:
-        """The same as a change that others are notified of."""
+        """Like `drop`, and records a `del` event."""
         self.changed(key, c"g", b"del")
         self.drop(key)
 
     cdef void set_deadline(self, Key* key, int64_t deadline_ms) noexcept nogil:
-        """Gives a key that is there a deadline; 0 takes it away."""
+        """Sets the deadline of an existing key; 0 removes the deadline."""
         if key.record[0] & TIMED:
             drop_key_deadline(self.db.deadlines, key.slot)
         key.record = timed_record(key.record, deadline_ms)
@@ -186,23 +186,23 @@ cdef class Request:
             add_key_deadline(self.db.deadlines, key.slot, key.hashed, deadline_ms)
 
     cdef bint is_over(self, int64_t deadline_ms) noexcept nogil:
-        """Whether a key that gets this deadline now is to be removed instead; never so on a replica."""
+        """Whether setting this deadline should delete the key instead; never on a replica."""
         if deadline_ms > self.now_ms:
             return False
         with gil:
             return self.db.is_over(deadline_ms, self.now_ms)
 
     cdef void _forget(self, Key* key) noexcept nogil:
-        """What is kept of a key beside its record."""
+        """Removes the key from the indexes of key and field deadlines."""
         if key.record[0] & TIMED:
             drop_key_deadline(self.db.deadlines, key.slot)
         if key.record[0] & KIND >= VALUE and part_due_ms(key.record):
             take_deadline(self.db.field_deadlines, key.name, key.size, key.hashed)
 
-    # What others must be told
+    # Changes to notify and propagate
 
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil:
-        """Notes a change of a key."""
+        """Records a change to a key."""
         cdef Change* change
         if self.change_count == self._changes_room:
             self._changes_room *= 2
@@ -213,7 +213,7 @@ cdef class Request:
         self.change_count += 1
 
     cdef void note_part(self, int word) noexcept nogil:
-        """The next change concerns the part that is named there. Only while such are noted."""
+        """Records that the next change affects the part named in argument `word`. Only with `notes_parts`."""
         if self.part_count == self._parts_room:
             self._parts_room = max(FIRST_PARTS, self._parts_room * 2)
             self.parts = <Part*> resized(self.parts, self._parts_room * sizeof(Part))
@@ -221,18 +221,18 @@ cdef class Request:
         self.part_count += 1
 
     cdef const char* type_before(self, const Key* key) noexcept nogil:
-        """The type of a value that is about to be replaced, for `note_replaced`; NULL: there is none, or nobody wants to know."""
+        """The type of a value about to be replaced, for `note_replaced`; NULL if missing or not needed."""
         return type_name(key.record) if self.notes_replaced and key.record != NULL else NULL
 
     cdef void note_replaced(self, Key* key, const char* type_before) noexcept nogil:
-        """The key has a new value."""
+        """Records that the key was overwritten, and any change of type."""
         if type_before != NULL:
             self.changed(key, c"o", b"overwritten")
             if strcmp(type_before, type_name(key.record)):
                 self.changed(key, c"c", b"type_changed")
 
     cdef void retell(self, int count) noexcept nogil:
-        """Begins a command of so many words that is propagated in place of the request; 0: nothing is."""
+        """Starts a command of `count` arguments to propagate instead of the request; 0: propagate nothing."""
         if self.retold_count == NOT_RETOLD:
             clear(&self.retold)
             self.retold_count = 0
@@ -247,7 +247,7 @@ cdef class Request:
             append(&self.retold, b"\r\n", 2)
 
     cdef void retell_removal(self, const Key* key) noexcept nogil:
-        """Others are told of a DEL in place of the request."""
+        """Propagates a DEL instead of the request."""
         self.retell(2)
         self.retell_word(b"DEL", 3)
         self.retell_word(key.name, key.size)
@@ -261,7 +261,7 @@ cdef class Request:
     # Arguments
 
     cdef bint is_word(self, int word, const char* name) noexcept nogil:
-        """Whether a word is this one, which is given in lower case, in letters of any case."""
+        """Whether argument `word` equals `name`, ignoring case. `name` must be lower case."""
         cdef const char* text = self.words[word]
         cdef size_t at, size = self.sizes[word]
         for at in range(size):
@@ -270,14 +270,14 @@ cdef class Request:
         return name[size] == 0
 
     cdef bint integer(self, int word, int64_t* value) noexcept nogil:
-        """A 64-bit integer; False when the request is refused for it."""
+        """Parses argument `word` as a 64-bit integer; False if the request is refused."""
         if parse_integer(self.words[word], self.sizes[word], value):
             return True
         self.refuse(b"ERR value is not an integer or out of range")
         return False
 
     cdef bint may_wait_s(self, int word) noexcept nogil:
-        """A time-out in seconds, 0: none; False when the request is refused for it."""
+        """Sets `wait_until_ms` from a timeout in seconds (0: none); False if the request is refused."""
         cdef double seconds
         cdef int64_t latest_ms = INT64_MAX - self.now_ms
         cdef bint is_number = parse_double(self.words[word], self.sizes[word], &seconds)
@@ -295,7 +295,7 @@ cdef class Request:
         return False
 
     cdef bint may_wait_ms(self, int word) noexcept nogil:
-        """The same in milliseconds."""
+        """Like `may_wait_s`, for a timeout in milliseconds."""
         if not parse_integer(self.words[word], self.sizes[word], &self.wait_until_ms):
             self.refuse(b"ERR timeout is not an integer or out of range")
         elif self.wait_until_ms < 0:
@@ -309,27 +309,27 @@ cdef class Request:
         return False
 
     cdef void wait_with(self, int count) noexcept nogil:
-        """The client has to wait. When a key changes, the command of so many words that begins here (`retell_word`) is tried in
-        place of the request. Only where `can_wait`.
+        """Blocks the client and starts a command of `count` arguments (add them with `retell_word`). When a
+        key changes, that command is tried instead of the request. Requires `can_wait`.
         """
         self.waits = self.is_followed = True
         self.retell(count)
 
     cdef int refuse(self, const char* why) noexcept nogil:
-        """The reply is this error; the first one counts."""
+        """Makes the reply this error, unless an error is already set."""
         if not self.refusal.size:
             append(&self.refusal, why, strlen(why))
         return 0
 
     cdef int refuse_word(self, const char* before, int word, const char* after) noexcept nogil:
-        """The same with a word of the request in it, in which control characters become spaces."""
+        """Like `refuse`, with argument `word` in the message. Its control characters become spaces."""
         if not self.refusal.size:
             self.refuse(before)
             self.refuse_on(word, after)
         return 0
 
     cdef int refuse_on(self, int word, const char* after) noexcept nogil:
-        """Adds one more word, and what stands behind it."""
+        """Appends argument `word` and then `after` to the error message."""
         cdef size_t at
         cdef char* out = reserve_in(&self.refusal, self.sizes[word])
         for at in range(self.sizes[word]):
@@ -347,7 +347,7 @@ cdef class Request:
     # The reply
 
     cdef void forget_reply(self) noexcept nogil:
-        """Begins anew, and gives back what a very long one has taken."""
+        """Discards the reply, and shrinks the buffer if it has grown very large."""
         self.out_bytes = 0
         if self._out_room > KEPT_OUT_BYTES:
             free(self.out)
@@ -370,7 +370,7 @@ cdef class Request:
         return 0
 
     cdef int reply_length(self, char kind, int64_t length) noexcept nogil:
-        """The head of a bulk string (`$`), array (`*`), map (`%`), …, or an integer (`:`)."""
+        """Writes the header of a bulk string (`$`), array (`*`), map (`%`), …, or an integer (`:`)."""
         cdef char* out
         self.reserve(HEAD_BYTES_MAX)
         out = self.out + self.out_bytes
@@ -421,13 +421,13 @@ cdef class Request:
         return self.reply(b"*-1\r\n", 5) if self.version == 2 else self.reply_null()
 
     cdef void put_head(self, size_t place, char kind, int64_t length) noexcept nogil:
-        """Puts the head of an array before what has been written from `place` on, when its length is known at last."""
+        """Inserts an array header at offset `place` of the reply, once the length is known."""
         cdef size_t end = self.out_bytes
         self.reply_length(kind, length)
         self.put_before(place, end)
 
     cdef void put_before(self, size_t place, size_t start) noexcept nogil:
-        """Puts what has been written from `start` on, a few words, before what has been written from `place` on."""
+        """Moves the end of the reply, from offset `start`, to offset `place`. At most FEW_BYTES_MAX bytes."""
         cdef size_t size = self.out_bytes - start
         cdef char[FEW_BYTES_MAX] few
         memcpy(few, self.out + start, size)

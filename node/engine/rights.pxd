@@ -1,4 +1,4 @@
-"""What a user may do, without asking again for each request: see rights.pyx."""
+"""A cache of a user's ACL permissions: see rights.pyx."""
 
 cdef class Patterns:
     cdef list selectors  # (databases, patterns of keys with what each allows)

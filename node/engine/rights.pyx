@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""What a user may do, without asking again for each request.
+"""A cache of a user's ACL permissions, so that they need not be evaluated for each request.
 
-Nearly every application has a user that may not do everything. What such a user may do with a command is found out once
-(`node.acl.user`): run it in any way, in some databases or with keys of some patterns, or only after a closer look, which is the
-gate's.
+Nearly every application has a restricted user. That user's permissions for a command are worked out once
+(`node.acl.user`). The command is either always allowed, allowed for certain databases or key patterns, or
+left to the gate, which checks each request in full.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
@@ -14,16 +14,16 @@ from node.engine.glob cimport matches
 
 
 cdef class Patterns:
-    """A command may be run if one of the `selectors` has its database and all of its keys: each is the numbers of databases, and a
-    list of patterns with what they allow. None in place of either allows all.
+    """Allows a command if one of the `selectors` covers its database and all its keys. A selector is a set of
+    database numbers and a list of key patterns with their permissions. None for either allows everything.
     """
 
     def __init__(self, list selectors not None, int needed):
-        """`needed` is what the command does to its keys, in the bits of node.acl.uses."""
+        """`needed` is the access that the command needs to its keys, as bits of node.acl.uses."""
         self.selectors, self.needed = selectors, needed
 
     cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* words, int count) except -1:
-        """Whether the keys that stand at these words are allowed in a database."""
+        """Whether the keys at the argument indexes `words` are allowed in a database."""
         cdef int at
         for databases, patterns in self.selectors:
             if databases is not None and database not in <frozenset> databases:
@@ -49,17 +49,17 @@ cdef class Patterns:
 
 
 cdef class Rights:
-    """Those of one user, as they are now."""
+    """The current permissions of one user."""
 
     def __init__(self, find, reads_every_key):
-        """`find` tells of a command: True, Patterns, or False when each request must be looked at. `reads_every_key` is asked by
-        a command that reads keys which it does not name: see node.acl.user.
+        """`find` returns for a command True, Patterns, or False if each request must be checked. Commands
+        that read keys they do not name call `reads_every_key`: see node.acl.user.
         """
         self._find, self.reads_every_key = find, reads_every_key
         self._known = {}
 
     def forget(self):
-        """To be called when there are other commands, or rules have another meaning."""
+        """Clears the cache. Call it when the set of commands or the meaning of rules changes."""
         self._known.clear()
         self._fast = None
 
@@ -71,7 +71,7 @@ cdef class Rights:
         return found
 
     def fast(self, commands):
-        """Those of `commands` that the user may run in any way; the same dict as before for the same ones."""
+        """The subset of `commands` that is always allowed. The same `commands` give the same dict."""
         if self._fast is None or self._fast[0] is not commands:
             allowed = {name: command for name, command in commands.items() if self.of(command) is True}
             self._fast = (commands, allowed)

@@ -1,4 +1,4 @@
-"""SCAN and its kin: see scan.pyx."""
+"""The SCAN family: see scan.pyx."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -6,16 +6,16 @@ from node.engine.request cimport Request
 from node.engine.table cimport Table
 
 
-cdef struct Scan:  # what is asked for
+cdef struct Scan:  # the parsed arguments
     uint64_t cursor
     int64_t count
-    int pattern  # the word, 0: all
-    int type_name  # the word, 0: any
+    int pattern  # argument index; 0: match all
+    int type_name  # argument index; 0: any type
     int slot  # -1: any
     bint no_values
 
 
-cdef struct Records:  # zeros: none; to be freed
+cdef struct Records:  # all zeros: empty; the caller frees it
     char** records
     size_t size, room
 

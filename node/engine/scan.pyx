@@ -1,10 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""SCAN and its kin: walks over a table that may change between two steps.
+"""The SCAN family: iterates over a table that may change between steps.
 
-Buckets are gone through in the order of the bits that their keys share, from the lowest on, so that the two halves of one that is
-split meanwhile come one after the other. Within a bucket entries stand in the order of the highest bits of their hashes, and a step
-takes those of a range. The cursor has both places, and how many bits the bucket's keys shared: where two buckets have been joined
-meanwhile, that bucket begins anew. So what is there during a whole walk comes at least once.
+Buckets are visited in the order of their keys' shared hash bits, lowest bit first. If a bucket is split
+during the scan, its two halves therefore follow each other. Within a bucket, entries are ordered by the
+highest bits of their hashes, and each step returns a range of them. The cursor holds both positions and the
+bucket's depth (the number of shared bits). If two buckets were merged since the last step, the scan restarts
+the merged bucket. So every entry that is present for the whole scan is returned at least once.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -18,13 +19,13 @@ from node.engine.values cimport is_type_name
 
 cdef enum:
     SLOTS = 16384
-    STEPS_PER_KEY = 10  # steps that find nothing cost something, too
+    STEPS_PER_KEY = 10  # steps that find nothing also cost time
     FIRST_ROOM = 64
 
     # Bits of a cursor
-    TAG_BITS = 16  # the hash's highest ones, from which to go on within the bucket
+    TAG_BITS = 16  # the highest bits of the hash: where to resume within the bucket
     DEPTH_BITS = 5  # of the bucket
-    ORDER_BITS = 24  # the bucket's place among all; no table is deeper
+    ORDER_BITS = 24  # the bucket's position in scan order; no table is deeper
 
 
 # Arguments
@@ -37,8 +38,8 @@ cdef enum:
 
 
 cdef bint read_number(const char* text, size_t size, uint64_t* number) noexcept nogil:
-    """An unsigned 64-bit number, after spaces and with a sign as C's strtoul has it; False when it is none. As in redis-server one
-    below -2 ** 63 counts as what it is modulo 2 ** 64.
+    """Parses an unsigned 64-bit number, allowing leading spaces and a sign like C's strtoull; False if it is
+    not a number. As in redis-server, a number below -2 ** 63 is taken modulo 2 ** 64.
     """
     cdef size_t at = 0
     cdef int digit
@@ -64,7 +65,7 @@ cdef bint read_number(const char* text, size_t size, uint64_t* number) noexcept 
 
 
 cdef bint read_cursor(Request request, int word, Scan* scan) noexcept nogil:
-    """False when the request is refused for it."""
+    """Parses the cursor; False if the request is refused."""
     if not read_number(request.words[word], request.sizes[word], &scan.cursor):
         request.refuse(b"ERR invalid cursor")
         return False
@@ -72,12 +73,12 @@ cdef bint read_cursor(Request request, int word, Scan* scan) noexcept nogil:
 
 
 cdef bint read_options_of_keys(Request request, int word, Scan* scan) noexcept nogil:
-    """COUNT, MATCH and TYPE from `word` on; False when the request is refused."""
+    """Parses COUNT, MATCH and TYPE from argument `word` on; False if the request is refused."""
     return _read_options(request, word, scan, NULL, OF_KEYS)
 
 
 cdef bint read_options_of_clusters(Request request, int word, Scan* scan) noexcept nogil:
-    """COUNT, MATCH, TYPE and SLOT, likewise."""
+    """Like `read_options_of_keys`, and also accepts SLOT."""
     return _read_options(request, word, scan, NULL, OF_KEYS | OF_CLUSTERS)
 
 
@@ -94,7 +95,7 @@ cdef bint _read_slot(Request request, int word, Scan* scan) noexcept nogil:
 
 
 cdef bint _read_options(Request request, int word, Scan* scan, const char* no_values, int options) noexcept nogil:
-    """`no_values` (NULL: none) is an option that stands alone."""
+    """`no_values` is the name of an option that takes no value, or NULL."""
     scan.count, scan.pattern, scan.type_name, scan.slot, scan.no_values = 10, 0, 0, -1, False
     while word < request.count:
         if no_values != NULL and request.is_word(word, no_values):
@@ -136,7 +137,7 @@ cdef bint is_wanted(Request request, const Scan* scan, const char* text, size_t 
 
 
 cdef void reply_cursor(Request request, uint64_t cursor) noexcept nogil:
-    """The first half of the reply; what was found is to follow."""
+    """Writes the first half of the reply; the caller adds the results."""
     request.reply(b"*2\r\n", 4)
     request.reply_integer_bulk(<int64_t> cursor)
 
@@ -144,8 +145,9 @@ cdef void reply_cursor(Request request, uint64_t cursor) noexcept nogil:
 cdef bint begin_scan(
     Request request, int there, const Table* table, const char* no_values, Scan* scan, Records* found
 ) noexcept nogil:
-    """The first half of a reply about the value of a key, whose scan's cursor has been read, and the records for the second half;
-    False when the reply is whole. `there` is what was found at the key; `table` is that of a big value, else NULL.
+    """Starts the reply to a scan of a key's value, and collects the records for its second half. Returns
+    False if the reply is already complete. The cursor must have been parsed. `there` is the result of the key
+    lookup; `table` is the table of a big value, else NULL.
     """
     cdef uint64_t cursor = 0
     found.records, found.size, found.room = NULL, 0, 0
@@ -160,7 +162,7 @@ cdef bint begin_scan(
     return True
 
 
-# Walking
+# Iteration
 
 
 cdef void _add(Records* found, char* record) noexcept nogil:
@@ -172,7 +174,7 @@ cdef void _add(Records* found, char* record) noexcept nogil:
 
 
 cdef uint64_t scan_table(const Table* table, uint64_t cursor, int64_t count, Records* found) noexcept nogil:
-    """Adds the next records, about `count`; returns the cursor to go on with, 0 at the end. Any number is a cursor."""
+    """Adds about `count` more records; returns the next cursor, 0 at the end. Any cursor value is valid."""
     cdef int64_t left = min(count, <int64_t> 1 << 40) * STEPS_PER_KEY
     while left > 0:
         cursor = _step(table, cursor, count, found)
@@ -183,7 +185,7 @@ cdef uint64_t scan_table(const Table* table, uint64_t cursor, int64_t count, Rec
 
 
 cdef uint64_t _reversed(uint64_t order) noexcept nogil:
-    """The same bits the other way round: of a place among buckets the bits that their keys share, and back."""
+    """Reverses the bits: converts a bucket's position in scan order to its shared hash bits, and back."""
     cdef uint64_t bits = 0
     cdef int _
     for _ in range(ORDER_BITS):
@@ -193,13 +195,13 @@ cdef uint64_t _reversed(uint64_t order) noexcept nogil:
 
 
 cdef uint64_t _step(const Table* table, uint64_t cursor, int64_t count, Records* found) noexcept nogil:
-    """Adds the next entries of the bucket at the cursor; returns where to go on."""
+    """Adds the next entries of the bucket at the cursor; returns the next cursor."""
     cdef uint64_t tag = cursor & ((1 << TAG_BITS) - 1), end = 1 << TAG_BITS
     cdef uint64_t depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1)
     cdef uint64_t order = cursor >> (TAG_BITS + DEPTH_BITS) & ((1 << ORDER_BITS) - 1)
     cdef const Bucket* bucket = table.directory[_reversed(order) & ((<uint64_t> 1 << table.depth) - 1)]
     if bucket.depth < depth:
-        tag = 0  # it was joined with one that stood before it, or comes behind it
+        tag = 0  # the bucket was merged with the previous or the next one
     order &= ~(((<uint64_t> 1 << ORDER_BITS) - 1) >> bucket.depth)
     if bucket.count > count:
         end = min(end, tag + ((<uint64_t> count << TAG_BITS) // bucket.count) + 1)
@@ -211,8 +213,8 @@ cdef uint64_t _step(const Table* table, uint64_t cursor, int64_t count, Records*
 
 
 cdef void _add_range(const Bucket* bucket, uint64_t tag, uint64_t end, Records* found) noexcept nogil:
-    """Adds the entries of a bucket whose tags are from `tag` to before `end`: from the first one's place on, up to a gap behind the
-    last one's. That may be at the beginning, where those stand that found no place at the end.
+    """Adds the bucket's entries with tags from `tag` up to but not including `end`. Scans from the first
+    tag's home position to the first gap after the last tag's, wrapping around as colliding entries do.
     """
     cdef size_t at = place_of(tag << TAG_SHIFT, bucket.capacity), last = place_of((end - 1) << TAG_SHIFT, bucket.capacity)
     cdef size_t place

@@ -1,14 +1,16 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""SORT: the elements of a list, set or sorted set in order, by themselves or by what other keys hold, replied or stored as a list.
+"""SORT: sorts the elements of a list, set or sorted set, by their own values or by those of other keys. The
+result is returned, or stored as a list.
 
-A pattern (of BY and GET) makes of an element the name of a key, `weight_*`, or of a hash and a field in it, `object_*->name`. A
-BY pattern without `*` means: leave the order as it is.
+A BY or GET pattern maps an element to a key, `weight_*`, or to a hash field, `object_*->name`. A BY pattern
+without `*` skips sorting.
 
-Text is compared byte by byte, as C does in the locale "C"; numbers are read as scores are.
+Text is compared byte by byte, as in the "C" locale; numbers are parsed like scores.
 
-A pattern may lead to any key. So it is for users who may read every key, and in a cluster it needs the sorted key's hash tag.
+A pattern can name any key. So it requires a user who may read every key, and in a cluster it must have the
+sorted key's hash tag.
 
-Source: the page of SORT; sort.c of Redis 7.2 for what happens to equal and missing weights.
+Source: the SORT page; sort.c of Redis 7.2 for the handling of equal and missing weights.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -42,12 +44,12 @@ from node.registry.keyspec import key as key_at, unknown_keys
 from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE, compiled
 
 
-cdef struct Pattern:  # a C string: what follows a zero byte does not count
+cdef struct Pattern:  # treated as a C string: anything after a zero byte is ignored
     const char* text  # up to the star
     size_t prefix
     const char* suffix
     size_t suffix_size
-    const char* field  # NULL: it names a string
+    const char* field  # NULL: the pattern names a string key
     size_t field_size
     bint is_element, is_fixed
 
@@ -61,7 +63,7 @@ cdef struct Options:
     Pattern* get
     int get_count
     int64_t start, count
-    int target  # the word, 0: the elements are replied
+    int target  # the STORE key's argument index; 0: reply with the elements
 
 
 cdef struct Element:
@@ -70,14 +72,14 @@ cdef struct Element:
     const char* weight  # NULL: it has none
     size_t weight_size
     double score
-    size_t place  # where it stood
+    size_t place  # its index before sorting
 
 
 cdef struct Elements:
     Element* all
     size_t count
-    char* digits  # of integers
-    Buffer weights  # that are compared as text
+    char* digits  # the text of integer members
+    Buffer weights  # those compared as text
 
 
 # Options
@@ -109,7 +111,7 @@ cdef Pattern _pattern(const char* text, size_t size) noexcept nogil:
 
 
 cdef bint _read_options(Request request, Options* options, bint may_store) noexcept nogil:
-    """False when the request is refused. `options.get` is to be freed in either case."""
+    """False if the request is refused. The caller frees `options.get` in either case."""
     cdef int at = 2, left
     memset(options, 0, sizeof(Options))
     options.count = -1
@@ -151,7 +153,7 @@ cdef bint _read_options(Request request, Options* options, bint may_store) noexc
 
 
 cdef bint _may_reach(Request request, Options* options, int word) noexcept nogil:
-    """Whether the keys that the pattern at `word` leads to are here; else the request is refused."""
+    """Whether the keys named by the pattern in argument `word` are local; if not, refuses the request."""
     cdef const char* text = request.words[word]
     cdef size_t size = request.sizes[word]
     options.reaching = options.reaching or word - 1
@@ -168,7 +170,7 @@ cdef bint _may_reach(Request request, Options* options, int word) noexcept nogil
 
 
 cdef bint _is_of_one_slot(const char* text, size_t size) noexcept nogil:
-    """Whether no wildcard of a pattern stands before the end of its hash tag, or anywhere if it has none."""
+    """Whether the pattern has no wildcard before the end of its hash tag (without a tag: none at all)."""
     cdef const char* opening = <const char*> memchr(text, c"{", size)
     cdef const char* closing = NULL if opening == NULL else <const char*> memchr(opening, c"}", text + size - opening)
     cdef size_t at
@@ -185,13 +187,13 @@ cdef bint _reads_every_key(Request request, const Options* options, bint may_sto
     return request.rights.reads_every_key(b"SORT" if may_store else b"SORT_RO", request.db.index, target)
 
 
-# What other keys hold
+# Lookups in other keys
 
 
 cdef bint _look_up(
     Request request, const Pattern* pattern, const Element* element, Buffer* name, Text* found
 ) noexcept nogil:
-    """What a pattern stands for with this element; False when there is no such thing. It holds until the next look-up."""
+    """Resolves a pattern for an element; False if there is no such value. Valid until the next lookup."""
     cdef Key key
     found.start, found.size = element.text, element.size
     if pattern.is_element or pattern.is_fixed:
@@ -200,7 +202,7 @@ cdef bint _look_up(
     append(name, pattern.text, pattern.prefix)
     append(name, element.text, element.size)
     append(name, pattern.suffix, pattern.suffix_size)
-    request.make_room(request.count + 2)  # the name, and a field, are words behind the request's
+    request.make_room(request.count + 2)  # the key and a field are passed as extra arguments
     request.words[request.count], request.sizes[request.count] = name.start, name.size
     if not request.read(&key, request.count):
         return False
@@ -210,7 +212,7 @@ cdef bint _look_up(
 
 
 cdef bint _field(Request request, Key* key, const Pattern* pattern, Text* found) noexcept nogil:
-    """The value of a field. One whose time is over is removed, for replicas may have to do the same."""
+    """Looks up a field's value. An expired field is removed, because replicas may have to do the same."""
     cdef Field field
     cdef int there
     cdef int64_t hidden_ms
@@ -243,7 +245,7 @@ cdef inline void _add(Elements* elements, const char* text, size_t size) noexcep
 
 
 cdef void _gather(const char* record, size_t start, size_t stop, Elements* elements) noexcept nogil:
-    """The elements from one place to before another; of a set there are no places but all."""
+    """Collects the elements from index `start` up to `stop`. A set has no indexes: all are collected."""
     cdef ItemCursor items
     cdef Item item
     cdef MemberCursor members
@@ -273,7 +275,7 @@ cdef void _gather(const char* record, size_t start, size_t stop, Elements* eleme
 
 
 cdef bint _weigh(Request request, const Options* options, Elements* elements) noexcept nogil:
-    """Gives elements what they are compared by; False when the request is refused."""
+    """Gives each element its sort weight; False if the request is refused."""
     cdef Element* element
     cdef Buffer name
     cdef Text found
@@ -295,7 +297,7 @@ cdef bint _weigh(Request request, const Options* options, Elements* elements) no
         request.refuse(b"ERR One or more scores can't be converted into double")
         return False
     if options.alpha and options.has_by:
-        reserve(&elements.weights, 1)  # from here on they stay where they are
+        reserve(&elements.weights, 1)  # the buffer does not move after this
         for nth in range(elements.count):
             element = &elements.all[nth]
             if element.weight != NULL:
@@ -325,14 +327,14 @@ cdef int _by_number_back(const void* one, const void* other) noexcept nogil:
 
 
 cdef inline int _compare_weights(const Element* one, const Element* other) noexcept nogil:
-    """One without a weight comes first."""
+    """An element without a weight comes first."""
     if one.weight == NULL or other.weight == NULL:
         return (one.weight != NULL) - (other.weight != NULL)
     return _compare(one.weight, one.weight_size, other.weight, other.weight_size)
 
 
 cdef int _by_text(const void* one, const void* other) noexcept nogil:
-    """Those with equal weights stay as they are."""
+    """Elements with equal weights keep their order."""
     cdef const Element* first = <const Element*> one
     cdef const Element* second = <const Element*> other
     cdef int order = _compare_weights(first, second)
@@ -347,7 +349,7 @@ cdef int _by_text_back(const void* one, const void* other) noexcept nogil:
 
 
 cdef void _sort_text(Elements* elements, bint descending) noexcept nogil:
-    """By the elements themselves, which have no other weights yet; they are where they stood then."""
+    """Sorts by the elements' own text, before weights are set. Later ties keep this order."""
     cdef size_t nth
     qsort(elements.all, elements.count, sizeof(Element), _by_text_back if descending else _by_text)
     for nth in range(elements.count):
@@ -366,7 +368,7 @@ cdef void _reverse(Elements* elements) noexcept nogil:
 cdef bint _order(
     Request request, const char* record, const Options* options, bint alike, Elements* elements, size_t* start, size_t* stop
 ) noexcept nogil:
-    """Puts elements in order, and says from which to before which are chosen; False when the request is refused."""
+    """Sorts the elements and sets `start` and `stop` to the selected range; False if refused."""
     cdef size_t size
     if is_set(record):
         size = set_length(record)
@@ -383,7 +385,7 @@ cdef bint _order(
         start[0], stop[0] = 0, elements.count
         return True
     _gather(record, 0, size, elements)
-    if alike and options.has_by and is_set(record):  # by itself a set has no order
+    if alike and options.has_by and is_set(record):  # a set has no order of its own
         _sort_text(elements, options.as_it_is and options.descending)
     if options.as_it_is:
         return True
@@ -396,7 +398,7 @@ cdef bint _order(
     return True
 
 
-# The outcome
+# The result
 
 
 cdef void _reply(Request request, const Options* options, const Element* elements, size_t count) noexcept nogil:
@@ -418,7 +420,7 @@ cdef void _reply(Request request, const Options* options, const Element* element
 
 
 cdef BigList* _made_list(Request request, const Options* options, const Element* elements, size_t count) noexcept nogil:
-    """What is to be stored; what does not exist is an empty string there."""
+    """Builds the list to store. Missing values become empty strings."""
     cdef BigList* big = new_list()
     cdef Buffer name
     cdef Text found
@@ -440,7 +442,7 @@ cdef BigList* _made_list(Request request, const Options* options, const Element*
 
 
 cdef void _store(Request request, int word, BigList* big) noexcept nogil:
-    """In place of anything; an empty list removes the key. Replies how many elements it has."""
+    """Stores the list over any existing value; an empty list removes the key. Replies with the length."""
     cdef Buffer value
     cdef int kind
     cdef Key key
@@ -460,7 +462,7 @@ cdef void _store(Request request, int word, BigList* big) noexcept nogil:
 
 
 cdef void _run(Request request, bint may_store) noexcept nogil:
-    """The order is the same on every node for what a script goes on with, as for what is stored."""
+    """In a script, and with STORE, the order is the same on every node."""
     cdef Options options
     cdef Elements elements
     cdef Key key
@@ -492,7 +494,7 @@ cdef int sort_ro(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 _VALUES_BEHIND = {b"LIMIT": 2, b"BY": 1, b"GET": 1}
 
@@ -509,7 +511,7 @@ def _keys(argv):
     return found
 
 
-# As COMMAND INFO of Redis has them
+# Worded as in Redis's COMMAND INFO
 PATTERN_NOTES = (
     "For the optional BY/GET keyword. It is marked 'unknown' because the key names derive from the content of the key we sort"
 )

@@ -1,6 +1,7 @@
-"""What the server asks of a value of any type: a table of functions for each type, and big values with their number of owners.
+"""The interface of all value types: a table of functions for each type, and reference-counted big values.
 
-A small collection is in its record. A big one is a struct of its own that begins with a `Value`, to which the record refers.
+A small collection is stored in its record. For a big one, the record points to a struct that starts with a
+`Value`.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -11,74 +12,74 @@ from node.engine.files.reading cimport Input
 from node.engine.keyspace cimport Limits
 
 cdef enum:
-    # Who is to read hashes whose fields have deadlines: `node.rdb.primitives.FieldExpiry`
+    # The target server for hashes with field deadlines: `node.rdb.primitives.FieldExpiry`
     FOR_REDIS = 0
     FOR_VALKEY = 1
     FOR_ALL = 2
 
-    STEP_ELEMENTS = 256  # that are written or read in a step
-    VALKEYS = 128  # added to codes that mean something else in Valkey's files, which are those from VALKEYS_FIRST on
+    STEP_ELEMENTS = 256  # written or read per step
+    VALKEYS = 128  # added to type codes from VALKEYS_FIRST up in Valkey's files, where their meaning differs
     VALKEYS_FIRST = 22
 
 
 cdef struct Type:
-    const char* name  # as TYPE answers
-    # Of a record that has a value of this type, small or big
-    const char* (*encoding)(const char* record) noexcept nogil  # as OBJECT ENCODING answers
+    const char* name  # as TYPE reports it
+    # These take a record with a value of this type, small or big
+    const char* (*encoding)(const char* record) noexcept nogil  # as OBJECT ENCODING reports it
     size_t (*length)(const char* record) noexcept nogil  # elements, members, fields, entries
     int64_t (*due_ms)(const char* record) noexcept nogil  # the earliest deadline of a part, 0: none; NULL: parts have none
-    # Of a big value
-    size_t (*bytes)(const Value* value, size_t samples) noexcept nogil  # a few elements stand for all; 0: each is measured
+    # These take a big value
+    size_t (*bytes)(const Value* value, size_t samples) noexcept nogil  # estimated from samples; 0: use all
     Value* (*copy)(const Value* value) noexcept nogil
     Free free
-    int (*save)(const char* record, Saving* to) noexcept nogil  # as in RDB files; returns the code of the type there
-    object (*shown)(const char* record)  # the value for Python code; NULL: as one of `Held`
+    int (*save)(const char* record, Saving* to) noexcept nogil  # in RDB format; returns the RDB type code
+    object (*shown)(const char* record)  # the value for Python code; NULL: a subclass of `Held`
 
 
 cdef struct Value:
     const Type* type
-    int32_t owners  # records, and objects of Python
+    int32_t owners  # reference count: records and Python objects
 
 
-cdef struct Saving:  # values on their way to a file; zeros and what was asked for at first
+cdef struct Saving:  # state for serialising values; initially zeros, apart from the options
     Buffer out
     bint compresses
     int reader  # FOR_REDIS, FOR_VALKEY, FOR_ALL
-    Buffer pack  # room for a string to be packed
-    # A big value that is written by several calls
-    bint in_steps  # whether it may be
+    Buffer pack  # scratch space for compressing a string
+    # For a big value that is written over several calls
+    bint in_steps  # whether that is allowed
     bint goes_on  # there is more to write
-    size_t bucket, place  # where
-    void* walk  # the same for a type that needs to know more
+    size_t bucket, place  # where to resume
+    void* walk  # where to resume, for a type that needs more state
 
 
-cdef struct Loaded:  # a value as it is to stand in a record; zeros at first, and may serve one value after the other
-    int kind  # with its type
-    Buffer bytes  # of a big value: where it is
+cdef struct Loaded:  # a loaded value, ready for a record; initially zeros, reusable for the next value
+    int kind  # including the TYPE bits
+    Buffer bytes  # for a big value: its address
     int64_t due_ms  # the earliest deadline of a part; 0: none
-    # A big value that is read by several calls
-    bint in_steps  # whether it may be
-    Value* draft  # what there is of it; NULL: nothing
-    uint64_t left  # how much more there is to read, in elements or as the type likes; 0: it is whole
-    int64_t since_ms  # what deadlines count from
-    # Room for strings to be unpacked, and for what else is needed meanwhile
+    # For a big value that is read over several calls
+    bint in_steps  # whether that is allowed
+    Value* draft  # the partly built value, or NULL
+    uint64_t left  # how much is left to read, in elements or a unit of the type's choice; 0: complete
+    int64_t since_ms  # the base of relative deadlines
+    # Scratch space, for decompressing strings and other temporary data
     Buffer pack, name, text, more, seen
 
 
-# Reads a value of one of the type's codes in RDB files; False when it is not whole or makes no sense, as `data` tells, or when it
-# is another's, which `data` does not tell. What is built of half a value is built in vain, so see first whether it is whole. One
-# that may be read `in_steps` is.
+# Reads a value with one of the type's RDB codes. Returns False if the value is incomplete or invalid (`data`
+# says which), or belongs to another type (`data` does not say so). Check first that the value is complete:
+# building half of one is wasted work. A value that may be read `in_steps` is always complete.
 ctypedef bint (*Load)(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil
 
 
 cdef inline Value* shared(Value* value) noexcept nogil:
-    """The same for one more owner."""
+    """Adds a reference to the value and returns it."""
     value.owners += 1
     return value
 
 
 cdef inline void release(Value* value) noexcept nogil:
-    """One owner less."""
+    """Drops a reference, and frees the value if it was the last."""
     value.owners -= 1
     if not value.owners:
         let_go(value, value.type.free)

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Values for Python code, and which type a record is of: see values.pxd.
+"""Python objects for values, and the lookup of a record's type: see values.pxd.
 
-Python gets a value to read it, to store it under another key, or to write it to a file. Such an object has a record of its own,
-without a key: with the content of a small value, or as one more owner of a big one.
+Python code gets a value to read it, to store it under another key, or to write it to a file. The object has
+its own record without a key, which holds a copy of a small value or a reference to a big one.
 """
 
 from libc.string cimport strlen
@@ -23,13 +23,13 @@ cdef dict _classes = {}
 
 
 cdef int register_type(const Type* type, int small) except -1:
-    """Records with this kind and type have small values of the type."""
+    """Registers `type` for small values whose records have the kind and type bits `small`."""
     _small[small] = type
     return 0
 
 
 cdef int register_code(int code, Load load) except -1:
-    """Values with this code in RDB files are read by `load`."""
+    """Registers `load` as the reader of this RDB type code."""
     _loaders[code] = load
     return 0
 
@@ -40,12 +40,12 @@ cdef Load loader_of(int code) noexcept nogil:
 
 
 def show(str name not None, shown: type):
-    """Python gets values of the type with this name as objects of the class `shown`, which is one of `Held`."""
+    """Registers `shown`, a subclass of `Held`, as the Python class for values of the named type."""
     _classes[name.encode()] = shown
 
 
 cdef bint is_type_name(const char* name, size_t size) noexcept nogil:
-    """Whether TYPE answers so for any value, in letters of any case."""
+    """Whether TYPE can return this name, ignoring case."""
     cdef int at
     if size == 6 and not strncasecmp(name, b"string", size):
         return True
@@ -56,12 +56,12 @@ cdef bint is_type_name(const char* name, size_t size) noexcept nogil:
 
 
 cdef const Type* type_of(const char* record) noexcept nogil:
-    """NULL for a string that stands in its record."""
+    """The record's type; NULL for a string stored inline."""
     return big_value(record).type if is_big(record) else _small[<unsigned char> record[0] & (KIND | TYPE)]
 
 
 cdef const char* type_name(const char* record) noexcept nogil:
-    """As TYPE answers."""
+    """The name that TYPE reports."""
     cdef const Type* type = type_of(record)
     if type == NULL:
         return b"string"
@@ -69,13 +69,13 @@ cdef const char* type_name(const char* record) noexcept nogil:
 
 
 cdef int64_t part_due_ms(const char* record) noexcept nogil:
-    """When the first part of a value expires that has a deadline of its own; 0 without any."""
+    """The earliest deadline of any part of the value; 0 if no part has one."""
     cdef const Type* type = type_of(record)
     return 0 if type == NULL or type.due_ms == NULL else type.due_ms(record)
 
 
 cdef object held(const char* record):
-    """The value of a record as an object. What happens to a big one while Python has it is seen there."""
+    """The record's value as a Python object. A big value is shared, so the object sees later changes."""
     cdef const Type* type = type_of(record)
     cdef Held made
     if type.shown != NULL:
@@ -87,14 +87,14 @@ cdef object held(const char* record):
 
 
 cdef object taken(char* record):
-    """A value for Python code, which gets the record."""
+    """Wraps a record in a Python object, which takes ownership of it."""
     cdef Held made = _classes[type_of(record).name]()
     made.record = record
     return made
 
 
 cdef object made_of(int kind, Buffer* content):
-    """The same of what is to stand in its record, from a buffer, which is closed."""
+    """Like `taken`, for a new record made from the buffer's content. Closes the buffer."""
     value = taken(new_record(NULL, 0, kind, content.start, content.size, 0, NULL))
     close(content)
     return value
@@ -112,15 +112,15 @@ cdef class Held:
 
     @property
     def type_name(self):
-        """As TYPE answers."""
+        """The name that TYPE reports."""
         return <bytes> type_of(self.record).name
 
     def encoding(self):
-        """As OBJECT ENCODING answers."""
+        """The name that OBJECT ENCODING reports."""
         return <bytes> type_of(self.record).encoding(self.record)
 
     def copy(self):
-        """A value of its own with the same content."""
+        """An independent copy of the value."""
         cdef Held other = held(self.record)
         cdef Value* copied
         if is_big(self.record):
@@ -130,5 +130,5 @@ cdef class Held:
         return other
 
     def memory_bytes(self, size_t samples=5):
-        """What it takes beside its record; of elements `samples` are measured, 0: all."""
+        """The value's memory outside its record, estimated from `samples` elements (0: all)."""
         return big_value(self.record).type.bytes(big_value(self.record), samples) if is_big(self.record) else 0

@@ -1,1 +1,1 @@
-"""Streams: entries in the order of their IDs, and the groups that consume them."""
+"""Values in RDB files and DUMP payloads: reading and writing them."""

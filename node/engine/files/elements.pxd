@@ -1,4 +1,4 @@
-"""The strings that a collection has in a file, however they are packed: see elements.pyx."""
+"""Reads a collection's strings from a file, in any encoding: see elements.pyx."""
 
 from libc.stdint cimport uint64_t
 
@@ -7,8 +7,8 @@ from node.engine.buffer cimport Buffer
 from node.engine.files.reading cimport Input, read_string, refuse
 
 cdef enum:
-    # How they stand there
-    ONE_BY_ONE = 0  # behind their number
+    # Encodings
+    ONE_BY_ONE = 0  # preceded by their count
     LISTPACK = 1  # packed into one string
     ZIPLIST = 2
     ZIPMAP = 3
@@ -16,13 +16,13 @@ cdef enum:
 
 cdef struct Elements:
     int form
-    uint64_t count  # strings in all, as the file says; NOT_TOLD
-    uint64_t number  # of those that were read
-    # Of a packed collection
+    uint64_t count  # total number of strings according to the file, or NOT_TOLD
+    uint64_t number  # how many were read so far
+    # For a packed collection
     const char* start
     const char* at
     const char* end
-    size_t before  # bytes of the entry before, in a ziplist
+    size_t before  # size of the previous entry, in a ziplist
 
 
 cdef uint64_t NOT_TOLD
@@ -35,7 +35,7 @@ cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogi
 
 
 cdef inline bint next_element(Elements* elements, Input* data, Buffer* room, Text* text) noexcept nogil:
-    """The next string, unpacked in `room` if need be. False at the end, and where `data` tells why there is none."""
+    """Reads the next string, decompressed into `room` if needed. False at the end or on error (`data`)."""
     if elements.form == ONE_BY_ONE:
         if elements.number == elements.count:
             return False

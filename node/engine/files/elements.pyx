@@ -1,13 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The strings that a collection has in a file.
+"""Reads a collection's strings from a file.
 
-They stand there one by one, or packed into one string:
+They are stored one by one, or packed into one string:
 
     listpack    see listpacks.pxd
-    ziplist     length in bytes (4), offset of the last entry (4), number of entries (2; 65535: not told), entries, 0xFF. An entry is
-                the length of the one before it, in 1 or 5 bytes, what it is, and a string or an integer
-    zipmap      number of pairs (1; from 254 on: not told), pairs, 0xFF. A pair is the field's length and the field, the value's
-                length, how many bytes are unused behind it, and the value
+    ziplist     length in bytes (4), offset of the last entry (4), number of entries (2; 65535: unknown),
+                entries, 0xFF. An entry is the previous entry's length (1 or 5 bytes), its encoding, and a
+                string or an integer
+    zipmap      number of pairs (1; from 254 up: unknown), pairs, 0xFF. A pair is the field's length, the
+                field, the value's length, the number of unused bytes after the value, and the value
 
 Servers before Redis 7.0 wrote ziplists, those before 2.6 zipmaps. Sizes are little-endian.
 
@@ -35,13 +36,13 @@ NOT_TOLD = <uint64_t> -1
 
 
 cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* room) noexcept nogil:
-    """Begins to read a collection whose elements are `width` strings each; one without elements is refused."""
+    """Starts reading a collection with `width` strings per element. An empty collection is refused."""
     cdef Text text
     elements.form, elements.number, elements.before = form, 0, 0
     if form == ONE_BY_ONE:
         if not read_length(data, &elements.count):
             return False
-        if not has(data, elements.count):  # a byte each at least
+        if not has(data, elements.count):  # each takes at least a byte
             return False
         elements.count *= width
         return True if elements.count else refuse_empty(data)
@@ -57,7 +58,7 @@ cdef bint open_elements(Elements* elements, Input* data, int form, int width, Bu
 
 
 cdef bint _is_framed(Elements* elements, size_t size) noexcept nogil:
-    """Whether a pack is as long as it says, and has its end. Finds how many strings it says that it has."""
+    """Checks a packed collection's declared length and end marker, and reads its declared count."""
     cdef const unsigned char* start = <const unsigned char*> elements.start
     if elements.form == LISTPACK:
         if not is_listpack(elements.start, size):
@@ -77,15 +78,16 @@ cdef bint _is_framed(Elements* elements, size_t size) noexcept nogil:
 
 
 cdef void rewind(Elements* elements) noexcept nogil:
-    """Back to the first one of a pack."""
+    """Goes back to the first string of a packed collection."""
     cdef int head = HEADER_BYTES if elements.form == LISTPACK else ZIPLIST_HEADER_BYTES if elements.form == ZIPLIST else 1
     elements.at, elements.number, elements.before = elements.start + head, 0, 0
 
 
 cdef bint are_whole(Input* data, uint64_t count, int strings, size_t size) noexcept nogil:
-    """Whether so many elements are there to their ends, each so many strings and `size` bytes.
+    """Whether `data` holds `count` complete elements, each made of `strings` strings and `size` more bytes.
 
-    That is asked before a big value is read: what is built of half a one is built in vain, again and again while it arrives.
+    Checked before a big value is read. Otherwise half a value would be built and discarded again and again
+    while it arrives.
     """
     cdef Input ahead = data[0]
     if not size:
@@ -101,7 +103,7 @@ cdef bint are_whole(Input* data, uint64_t count, int strings, size_t size) noexc
 
 
 cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogil:
-    """`next_element` of old forms, and the end of every pack."""
+    """`next_element` for the old encodings, and for the end of any packed collection."""
     if elements.at < elements.end and elements.number != elements.count:
         elements.number += 1
         if elements.form == ZIPLIST:
@@ -175,10 +177,10 @@ cdef bint _next_in_zipmap(Elements* elements, Text* text) noexcept nogil:
     return True
 
 
-# Elements of which each may be there once
+# Detecting duplicate elements
 
 
-cdef uint64_t _factor = hash_of("elements", 8) | 1  # nobody knows it, so nobody can choose elements that collide
+cdef uint64_t _factor = hash_of("elements", 8) | 1  # unpredictable, so nobody can choose colliding elements
 
 
 cdef inline uint64_t _word(const char* at) noexcept nogil:
@@ -188,7 +190,7 @@ cdef inline uint64_t _word(const char* at) noexcept nogil:
 
 
 cdef uint64_t _mixed(const char* text, size_t size) noexcept nogil:
-    """A hash in less time than `hash_of` takes."""
+    """A faster hash than `hash_of`."""
     cdef uint64_t mixed = size, last = 0
     cdef size_t at = 0
     while at + 8 < size:
@@ -205,7 +207,7 @@ cdef uint64_t _mixed(const char* text, size_t size) noexcept nogil:
 
 
 cdef void expect_elements(Buffer* seen, size_t count) noexcept nogil:
-    """Forgets all; up to `count` elements come."""
+    """Resets `seen`, and sizes it for up to `count` elements."""
     cdef size_t room = 8 * sizeof(uint64_t)
     while room < 2 * count * sizeof(uint64_t):
         room *= 2
@@ -215,8 +217,8 @@ cdef void expect_elements(Buffer* seen, size_t count) noexcept nogil:
 
 
 cdef bint is_new(Buffer* seen, const char* text, size_t size) noexcept nogil:
-    """Whether the element comes for the first time. Two may have one hash, though that is as good as impossible: so who is told
-    False looks again.
+    """Whether the element is seen for the first time. Only hashes are compared, so the caller must confirm a
+    False: a collision is possible, though extremely unlikely.
     """
     cdef uint64_t hashed = _mixed(text, size) | 1
     cdef uint64_t* hashes = <uint64_t*> seen.start

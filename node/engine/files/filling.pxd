@@ -1,6 +1,7 @@
-"""Fills the table of a big collection that is loaded.
+"""Fills the table of a big collection during loading.
 
-A key's place in a big table is seldom in the processor's cache. So each record waits for some others while its place is fetched.
+A key's entry in a big table is rarely in the CPU cache. So records pass through a short queue while their
+entries are prefetched.
 """
 
 from libc.stdint cimport uint64_t
@@ -15,7 +16,7 @@ cdef enum:
 cdef struct Filling:
     Table* table
     size_t given, placed  # records
-    bint has_twice  # a key came again; its second record is freed
+    bint has_twice  # a key was duplicated; its second record is freed
     char* records[WAITING]
     uint64_t hashes[WAITING]
 
@@ -36,7 +37,7 @@ cdef inline void _place_next(Filling* filling) noexcept nogil:
 
 
 cdef inline void fill_in(Filling* filling, char* record) noexcept nogil:
-    """The record is the table's after `end_filling`."""
+    """Queues a record. It is in the table after `end_filling`."""
     cdef uint64_t hashed = hash_of(key_of(record), key_bytes(record))
     cdef Bucket* bucket = bucket_of(filling.table, hashed)
     prefetch(&bucket.entries[place_of(hashed, bucket.capacity)])
@@ -47,7 +48,7 @@ cdef inline void fill_in(Filling* filling, char* record) noexcept nogil:
 
 
 cdef inline bint end_filling(Filling* filling) noexcept nogil:
-    """False when a key came twice."""
+    """Inserts the queued records; False if any key was duplicated."""
     while filling.placed < filling.given:
         _place_next(filling)
     return not filling.has_twice

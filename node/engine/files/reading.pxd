@@ -1,4 +1,4 @@
-"""What values in RDB files are made of, out of the file's bytes: see reading.pyx."""
+"""Reads the primitives of RDB values: see reading.pyx."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -12,11 +12,11 @@ cdef enum:
 cdef struct Input:
     const unsigned char* at
     const unsigned char* end
-    uint64_t missing  # bytes, when that is why something could not be read
-    const char* wrong  # what makes no sense; NULL: all does
+    uint64_t missing  # how many more bytes are needed, if a read failed for lack of them
+    const char* wrong  # why the data is invalid; NULL: no error
 
 
-cdef const char* EMPTY  # what is wrong with a collection without elements: in a file its key is passed over
+cdef const char* EMPTY  # the error for an empty collection; in a file, its key is skipped
 
 
 cdef inline bint refuse(Input* data, const char* wrong) noexcept nogil:

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What values in RDB files are made of: lengths and strings (`node.rdb.primitives` describes them).
+"""Reads the primitives of RDB values: lengths and strings (`node.rdb.primitives` describes them).
 
-What cannot be read answers False: `missing` bytes more are needed, or it makes no sense, for the reason in `wrong`. Nothing here
-believes a length before the bytes are there.
+A read that fails returns False. Either `missing` more bytes are needed, or the data is invalid for the reason
+in `wrong`. No length is trusted until its bytes have arrived.
 """
 
 from node.compiled.lzf cimport EXPANSION_MAX, unpack
@@ -32,7 +32,7 @@ cdef bint read_length(Input* data, uint64_t* length) noexcept nogil:
 
 
 cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil:
-    """A string in any encoding; it lies in the data, in `text`, or unpacked in `room`."""
+    """Reads a string in any encoding. The result points into the data, `text`, or `room` if decompressed."""
     cdef uint64_t size, packed
     cdef int width
     if not has(data, 1):
@@ -69,7 +69,7 @@ cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil:
     return True
 
 
-# Passing over what is there, to see whether a value is whole
+# Skipping, to check that a value is complete
 
 
 cdef bint skip_bytes(Input* data, uint64_t count, uint64_t each) noexcept nogil:

@@ -1,4 +1,4 @@
-"""A value of any type to the bytes of a file and back: see value.pyx."""
+"""Serialises and loads values of any type in RDB format: see value.pyx."""
 
 from libc.stdint cimport uint64_t
 
@@ -9,12 +9,12 @@ from node.engine.values cimport Loaded, Saving
 
 cdef enum:
     STRING_CODE = 0
-    CODE_MAX = 19  # that Redis 7.0 has
-    PORTABLE_VERSION = 10  # of RDB files: its own
+    CODE_MAX = 19  # the highest type code of Redis 7.0
+    PORTABLE_VERSION = 10  # the RDB version of Redis 7.0
     FOOTER_BYTES = 10
 
 
-cdef struct Content:  # of a record: what `new_record` takes
+cdef struct Content:  # a record's value, as `new_record` takes it
     int kind
     const char* start
     size_t size

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A value of any type to the bytes of a file and back. Strings are here, all else is the matter of its type (`save`, `Load`).
+"""Serialises and loads values in RDB format. Strings are handled here, other types by `save` and `Load`.
 
-Big values may be written and read in steps of some hundred elements, so that others have their turns in between.
+Big values may be written and read in steps of a few hundred elements, so that other work can run in between.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -43,7 +43,7 @@ cdef int save_value(const char* record, Saving* to) noexcept nogil:
 
 
 cdef bint is_valkeys_version(uint64_t version) noexcept nogil:
-    """Valkey counts versions of files from 80 on since its release 9.0."""
+    """Valkey's RDB versions start at 80 since its release 9.0."""
     return version >= VALKEYS_VERSION_MIN
 
 
@@ -53,7 +53,7 @@ cdef bint is_version(uint64_t version) noexcept nogil:
 
 
 cdef int payload_version(int code, int reader) noexcept nogil:
-    """The oldest version of RDB files that has a type, which the footer of a DUMP payload tells."""
+    """The oldest RDB version that has this type code. It goes into the footer of a DUMP payload."""
     if code <= CODE_MAX:
         return PORTABLE_VERSION
     if code in (26, 27, 28):
@@ -62,7 +62,7 @@ cdef int payload_version(int code, int reader) noexcept nogil:
 
 
 cdef void append_footer(Buffer* payload, int reader) noexcept nogil:
-    """Ends a payload that begins with the code of its type: with that, and a checksum."""
+    """Appends the RDB version and a checksum to a payload that starts with its type code."""
     cdef uint64_t checksum
     put_bytes(reserve(payload, FOOTER_BYTES), payload_version(<unsigned char> payload.start[0], reader), 2)
     payload.size += 2
@@ -78,7 +78,7 @@ cdef void close_saving(Saving* to) noexcept nogil:
 
 
 cdef int code_of(int code, bint is_valkeys) noexcept nogil:
-    """By which a type that has this code in a file is known here."""
+    """Converts a file's type code to the internal one."""
     if code >= VALKEYS:
         return UNKNOWN
     return VALKEYS | code if is_valkeys and code >= VALKEYS_FIRST else code
@@ -89,8 +89,8 @@ cdef bint is_known(int code) noexcept nogil:
 
 
 cdef bint load_value(Input* data, int code, const Limits* limits, Loaded* value, Content* content) noexcept nogil:
-    """Reads a value whose code `is_known`, or with `in_steps` a part of it: while some is `left`, `content` is not there yet, and the
-    next call goes on. It holds until then. False as `Load` answers.
+    """Reads a value whose code `is_known`, or with `in_steps` a part of it. While `left` is not 0, `content`
+    is not ready and the next call continues. `content` is valid until the next call. Fails as `Load` does.
     """
     if code == STRING_CODE:
         return _load_string(data, value, content)
@@ -124,13 +124,13 @@ cdef bint _load_string(Input* data, Loaded* value, Content* content) noexcept no
 
 
 cdef void drop_content(const Content* content) noexcept nogil:
-    """What was read is not stored: a big value is nobody's."""
+    """Discards loaded content that will not be stored, releasing a big value."""
     if content.kind & KIND == VALUE:
         release((<Value**> content.start)[0])
 
 
 cdef void _give_up(Loaded* value) noexcept nogil:
-    """Frees what there is of a value that is not whole."""
+    """Frees a partly built value."""
     if value.draft != NULL:
         release(value.draft)
         value.draft = NULL
@@ -156,7 +156,7 @@ def knows_version(uint64_t version):
 
 
 def version_of(int code, int reader):
-    """The oldest version of RDB files that has what is written with this code: see `payload_version`."""
+    """The oldest RDB version that has this type code: see `payload_version`."""
     return payload_version(code, reader)
 
 
@@ -168,14 +168,14 @@ def is_registered(int code, bint is_valkeys=False):
 cdef class ValueWriter:
     """Writes a value that is not a string: each `step()` returns the next bytes, and `goes_on` says whether there are more.
 
-    `reader` says who reads hashes whose fields have deadlines: `node.rdb.primitives.FieldExpiry`. The value must not change
-    meanwhile; one that has grown or shrunk raises RuntimeError.
+    `reader` is the target server for hashes with field deadlines: `node.rdb.primitives.FieldExpiry`. The
+    value must not change between steps; `step()` raises RuntimeError if it has grown or shrunk.
     """
 
     cdef Held _value
     cdef size_t _length
     cdef Saving _saving
-    cdef readonly int code  # of its type, once a step was made
+    cdef readonly int code  # the RDB type code, set by the first step
 
     def __init__(self, Held value not None, bint compresses, int reader, bint in_steps):
         self._value, self._length = value, len(value)
@@ -197,10 +197,11 @@ cdef class ValueWriter:
 
 
 cdef class ValueReader:
-    """Reads a value that is not a string, with a registered code; `step()` is to be called again while it says that there is more.
+    """Reads a value that is not a string and has a registered code. Call `step()` until it returns False.
 
-    Then `value` is there, and `pos` is where it ends. If it is None, `missing` says how many bytes are needed to go on, or `wrong`
-    what makes no sense; `is_empty`, that it has no elements. With none of them the value is of a type that only others know.
+    Then `value` is the result and `pos` is where it ends. If `value` is None, `missing` says how many more
+    bytes are needed, `wrong` why the data is invalid, or `is_empty` that it has no elements. If none of these
+    is set, the value has a type that the engine does not know.
     """
 
     cdef bytes _data

@@ -1,4 +1,4 @@
-"""What values in RDB files are made of, to bytes: see writing.pyx."""
+"""Writes the primitives of RDB values: see writing.pyx."""
 
 from libc.stdint cimport int64_t, uint64_t
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Lengths and strings as values in RDB files have them (`node.rdb.primitives` describes them)."""
+"""Writes the primitives of RDB values: lengths and strings (`node.rdb.primitives` describes them)."""
 
 from libc.stdint cimport int8_t, int16_t, int32_t, int64_t
 from libc.string cimport memmove
@@ -14,7 +14,7 @@ cdef enum:
     LENGTH_BYTES_MAX = 9
     TIME_BYTES = 8
     DIGITS_MAX = 20
-    NUMBER_BYTES_MAX = 11  # so long a string may be written as an integer
+    NUMBER_BYTES_MAX = 11  # the longest string that may be written as an integer
     COMPRESS_BYTES_MAX = 1 << 20  # as in node.rdb.primitives
 
 
@@ -36,7 +36,7 @@ cdef void write_length(Buffer* out, uint64_t length) noexcept nogil:
 
 
 cdef void write_integer_string(Buffer* out, int64_t number) noexcept nogil:
-    """The string that is the decimal form of a number."""
+    """Writes the string that is the decimal form of `number`."""
     cdef char* at = reserve(out, 1 + DIGITS_MAX)
     cdef int width
     if number != <int32_t> number:
@@ -50,7 +50,7 @@ cdef void write_integer_string(Buffer* out, int64_t number) noexcept nogil:
 
 
 cdef void write_string(Buffer* out, const char* text, size_t size, bint compresses) noexcept nogil:
-    """In the shortest of the encodings."""
+    """Writes a string in its shortest encoding."""
     cdef char* at
     cdef size_t packed
     cdef int64_t number

@@ -1,1 +1,1 @@
-"""Keys whatever they hold: removing, looking, renaming, times to live, walks through a database."""
+"""Commands for keys of any type: deleting, inspecting, renaming, expiry, scanning a database."""

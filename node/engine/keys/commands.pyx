@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group generic on keys whatever they hold. Times to live are in expiry.pyx, walks in walk.pyx.
+"""Generic commands, for keys of any type. Expiry is in expiry.pyx, scanning in walk.pyx.
 
 Source: the pages of these commands; db.c of Redis 7.2 for the order of checks.
 """
@@ -81,13 +81,13 @@ cdef int encoding(Request request) noexcept nogil:
 
 
 cdef int refcount(Request request) noexcept nogil:
-    """One: its key."""
+    """Always 1: the value's key."""
     cdef Key key
     return request.reply_integer(1) if request.find(&key, 2) else request.reply_null()
 
 
 cdef int idletime(Request request) noexcept nogil:
-    """As far as the use of keys has been observed, which begins here unless the policy asks for it."""
+    """Counts only from when access tracking started. This command starts it, unless the policy has."""
     cdef Key key
     if not request.find(&key, 2):
         return request.reply_null()
@@ -109,7 +109,7 @@ cdef int freq(Request request) noexcept nogil:
 
 
 cdef int _rename(Request request, bint replace) noexcept nogil:
-    """Whether it was done; REFUSED when there is no such key."""
+    """Returns whether the key was renamed, or REFUSED if it does not exist."""
     cdef Key source, target
     cdef const char* type_before
     cdef bint is_there
@@ -121,7 +121,7 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
         return False
     type_before = request.type_before(&target)
     if is_there:
-        request.drop(&target)  # so that the key is a new one, as notifications tell it
+        request.drop(&target)  # so that notifications report the key as new
     adopt(request, &target, source.record, False)
     request.find(&source, 1)
     request.drop(&source)
@@ -132,7 +132,7 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
 
 
 cdef bint _database(Request request, int word, const char* refusal, int* index) noexcept nogil:
-    """The number of a database; False when the request is refused for it, with `refusal` for any but the first in a cluster."""
+    """Parses a database number; False if refused. In a cluster, a number above 0 gets the error `refusal`."""
     cdef int64_t number
     cdef size_t count
     if not request.integer(word, &number):

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""DUMP: a value as bytes, in the format of RDB files.
+"""DUMP: serialises a value in RDB format.
 
 Source: https://redis.io/commands/dump/
 """

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group generic about times to live.
+"""Generic commands for times to live.
 
-Replicas are told the deadline that came out of a command (PEXPIREAT), or DEL when it is not in the future.
+The resulting deadline is propagated as PEXPIREAT, or as DEL if it is not in the future.
 
 Source: the pages of these commands; expire.c of Redis 7.2 for the order of checks.
 """
@@ -19,7 +19,7 @@ from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, FAST, READONLY, RO, RW, UPDATE, WRITE, compiled
 
 
-cdef enum:  # conditions, of which several may be given
+cdef enum:  # conditions; several may be given
     NX = 1
     XX = 2
     GT = 4
@@ -27,7 +27,7 @@ cdef enum:  # conditions, of which several may be given
 
 
 cdef bint _conditions(Request request, int* given) noexcept nogil:
-    """The words behind the time; False when the request is refused for them."""
+    """Parses the options after the time; False if the request is refused."""
     cdef int word
     given[0] = 0
     for word in range(3, request.count):
@@ -52,7 +52,7 @@ cdef bint _conditions(Request request, int* given) noexcept nogil:
 
 
 cdef bint _allowed(int given, const char* record, int64_t new_ms) noexcept nogil:
-    """Whether the deadline may take the place of the one there is; none is later than any."""
+    """Whether the conditions allow the new deadline. No deadline counts as later than any."""
     cdef int64_t old_ms
     if not record[0] & TIMED:
         return not given & (XX | GT)
@@ -118,7 +118,7 @@ cdef int _reply_time(Request request, int64_t unit_ms, int64_t base_ms) noexcept
         return request.reply_integer(-2)
     if not key.record[0] & TIMED:
         return request.reply_integer(-1)
-    # A whole unit is the nearest one.
+    # Rounds to the nearest unit.
     return request.reply_integer((max(deadline_of(key.record) - base_ms, 0) + unit_ms // 2) // unit_ms)
 
 

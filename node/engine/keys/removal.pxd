@@ -1,11 +1,11 @@
-"""How the removal of a key is propagated where a lazyfree-lazy-… directive decides it."""
+"""Propagates a key's removal as DEL or UNLINK, depending on a lazyfree-lazy-… directive."""
 
 from node.engine.disposal cimport may_wait
 from node.engine.request cimport Key, Request
 
 
 cdef inline void retell_lazy_removal(Request request, const Key* key, int reason) noexcept nogil:
-    """UNLINK in place of the request where what goes for this reason is freed later, else DEL."""
+    """Propagates UNLINK instead of the request if lazy freeing is on for this reason, else DEL."""
     if not may_wait(reason):
         request.retell_removal(key)
         return

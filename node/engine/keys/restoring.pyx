@@ -1,12 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""RESTORE: a key of what DUMP has returned, here or by another server.
+"""RESTORE: creates a key from a DUMP payload, made here or by another server.
 
-The handler reads payloads that are ordinary and not long. Of any other it `waits` for the value, having changed nothing, and
-`node.key_migration.restoring` reads that: in slices if it is long, and with the texts of all errors. Then it hands the value in
-(`restore_with`).
+The handler itself reads only short, ordinary payloads. For any other it changes nothing and sets `waits`.
+`node.key_migration.restoring` then reads the payload, in slices if it is long, and reports any error. It
+passes the value back with `restore_with`.
 
-Replicas and the append-only file get a payload that every server reads, not one of a newer version: a replica that cannot read
-it would go on without the key. Deadlines of a hash's fields follow it as commands.
+Replicas and the append-only file get a portable payload, never one of a newer version: a replica that could
+not read it would continue without the key. The deadlines of hash fields follow as separate commands.
 
 Source: https://redis.io/commands/restore/; the order of checks in cluster.c of Redis 7.2.
 """
@@ -41,28 +41,28 @@ from node.registry.keyspec import key as key_at
 from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, compiled
 
 cdef enum:
-    BYTES_AT_ONCE = 65536  # of a collection's payload: within a few milliseconds
+    BYTES_AT_ONCE = 65536  # the largest collection payload read in one go: takes a few milliseconds
 
 PAYLOAD_BYTES_AT_ONCE = BYTES_AT_ONCE  # for Python code
 
 
 cdef struct Options:
     bint replaces, is_absolute
-    int64_t idle_s, frequency  # -1: not told
+    int64_t idle_s, frequency  # -1: not given
 
 
-cdef struct Ready:  # a value that was waited for
+cdef struct Ready:  # a value passed to `restore_with`
     char* record  # NULL: there is none
-    Buffer portable  # a payload of it that every server reads
-    bint is_other  # than the one of the request
+    Buffer portable  # the value as a payload that every server can read
+    bint is_other  # `portable` differs from the request's payload
 
 
 cdef Ready _ready
-cdef Options _told  # by the last request
+cdef Options _told  # the options of the last request
 
 
 cdef bint _read_options(Request request, Options* options) noexcept nogil:
-    """What stands behind the payload; False when the request is refused for it."""
+    """Parses the options after the payload; False if the request is refused."""
     global _told
     cdef int word = 4
     options.replaces = options.is_absolute = False
@@ -92,7 +92,7 @@ cdef bint _read_options(Request request, Options* options) noexcept nogil:
 
 
 cdef bint _read_deadline(Request request, const Options* options, int64_t* deadline_ms) noexcept nogil:
-    """0 for none; False when the request is refused for it."""
+    """Converts the TTL argument to a deadline, 0 for none; False if the request is refused."""
     if not request.integer(2, deadline_ms):
         return False
     if deadline_ms[0] < 0 or (not options.is_absolute and deadline_ms[0] > INT64_MAX - request.now_ms):
@@ -131,7 +131,7 @@ cdef void _put(Request request, Key* key, const Content* content, int64_t due_ms
 
 
 cdef bint _make_portable(Request request, const Key* key, bint has_deadlines, Saving* to) noexcept nogil:
-    """False when the payload of the request is one that every server reads."""
+    """Writes a payload that every server can read to `to`; False if the request's payload already is one."""
     cdef const char* payload = request.words[3]
     cdef size_t size = request.sizes[3] - FOOTER_BYTES
     if not has_deadlines and unsigned_at(<const unsigned char*> payload + size, 2) <= PORTABLE_VERSION:
@@ -149,7 +149,7 @@ cdef bint _make_portable(Request request, const Key* key, bint has_deadlines, Sa
 
 
 cdef void _retell(Request request, const Key* key, const Options* options, int64_t deadline_ms, const Buffer* payload) noexcept nogil:
-    """The same request with an absolute time and this payload."""
+    """Propagates the request with an absolute time and this payload."""
     cdef char[20] digits
     cdef bint adds = deadline_ms and not options.is_absolute
     cdef int word
@@ -165,7 +165,7 @@ cdef void _retell(Request request, const Key* key, const Options* options, int64
 
 
 cdef void _retell_fields(Request request, const Key* key) noexcept nogil:
-    """When the fields of a hash expire."""
+    """Propagates the deadlines of the hash's fields."""
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, key.record, 0)
@@ -176,7 +176,7 @@ cdef void _retell_fields(Request request, const Key* key) noexcept nogil:
 
 
 cdef void _tell(Request request, const Key* key, const Options* options, int64_t deadline_ms, bint has_deadlines) noexcept nogil:
-    """What others are told, unless that is the request itself."""
+    """Rewrites the request for propagation, unless it can be propagated as it is."""
     cdef Saving saving
     cdef Buffer payload
     cdef bint is_other
@@ -241,11 +241,11 @@ cdef int restore(Request request) noexcept nogil:
     return request.reply(b"+OK\r\n", 5)
 
 
-# A value that was waited for
+# Values read by Python code
 
 
 cdef char* _record_of(value) except NULL:
-    """A record without a key for a value that Python has."""
+    """A record without a key, for a value that comes from Python."""
     cdef const char* held
     cdef int64_t number
     if isinstance(value, Held):
@@ -262,7 +262,7 @@ cdef char* _record_of(value) except NULL:
 
 
 def restore_with(run, call, list argv not None, value not None, bytes portable not None):
-    """Runs a request that waits for the value of its payload. `portable` is a payload of it that every server reads."""
+    """Reruns a waiting RESTORE with its loaded value. `portable` is a payload that every server can read."""
     _ready.record = _record_of(value)
     _ready.portable.start, _ready.portable.size = PyBytes_AS_STRING(portable), PyBytes_GET_SIZE(portable)
     _ready.is_other = portable is not argv[3]
@@ -274,7 +274,7 @@ def restore_with(run, call, list argv not None, value not None, bytes portable n
 
 
 def told_use():
-    """For how many seconds the key of the last request was idle, and its frequency; None: it does not say."""
+    """The IDLETIME (seconds) and FREQ options of the last request; None for one that was not given."""
     return None if _told.idle_s < 0 else _told.idle_s, None if _told.frequency < 0 else _told.frequency
 
 

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""MEMORY USAGE: what a key takes, with its value and what its database keeps of both.
+"""MEMORY USAGE: the memory of a key, its value, and the database's overhead for both.
 
-Of a big collection a few elements are looked at, and stand for all. What the allocators round up to, and what several keys share, is
-not seen.
+A big collection is estimated from a few sampled elements. Allocator rounding and memory shared between keys
+are not counted.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -21,12 +21,12 @@ cdef extern from "malloc.h" nogil:
 
 cdef enum:
     SAMPLES_USUAL = 5
-    BLOCK_BYTES = 8  # what the allocator adds to a block
-    DUE_BYTES = 10  # of a deadline's place in time, its spare places included
+    BLOCK_BYTES = 8  # the allocator's overhead per block
+    DUE_BYTES = 10  # per entry in the index of deadlines, including spare capacity
 
 
 cdef size_t _place_bytes(const Table* table, uint64_t hashed) noexcept nogil:
-    """What a key takes of the table itself, with its share of the spare places."""
+    """A key's share of the table itself, including spare capacity."""
     return (malloc_usable_size(bucket_of(table, hashed)) + BLOCK_BYTES) // max(bucket_of(table, hashed).count, 1)
 
 

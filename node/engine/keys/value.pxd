@@ -1,4 +1,4 @@
-"""Values of any type, moved and copied from key to key: see value.pyx."""
+"""Moves and copies values of any type between keys: see value.pyx."""
 
 from node.engine.request cimport Key, Request
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Values of any type, moved and copied from key to key."""
+"""Moves and copies values of any type between keys."""
 
 from libc.stdint cimport int64_t
 
@@ -12,11 +12,11 @@ from node.engine.values cimport Value, part_due_ms, type_of
 
 
 cdef enum:
-    EMBSTR_BYTES_MAX = 44  # such strings are one allocation in Redis
+    EMBSTR_BYTES_MAX = 44  # Redis stores strings up to this length in one allocation
 
 
 cdef const char* encoding_of(const char* record) noexcept nogil:
-    """As OBJECT ENCODING answers."""
+    """The name that OBJECT ENCODING reports."""
     if not is_string(record):
         return type_of(record).encoding(record)
     if record[0] & KIND == INTEGER:
@@ -25,7 +25,7 @@ cdef const char* encoding_of(const char* record) noexcept nogil:
 
 
 cdef void adopt(Request request, Key* key, const char* record, bint copies) noexcept nogil:
-    """Gives the key the value of another record, with its deadline: the same one, or a copy."""
+    """Gives the key the value and deadline of another record. A big value is shared, unless `copies`."""
     cdef int64_t deadline_ms = deadline_of(record) if record[0] & TIMED else 0, due_ms = part_due_ms(record)
     cdef int kind = record[0] & (KIND | TYPE)
     cdef Value* copied

@@ -1,10 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group generic that walk a database, which is a table of keys for each slot.
+"""Generic commands that iterate over a database, which has one table of keys per slot.
 
-A cursor of SCAN says where to go on: a slot in its lowest bits, above them a cursor of that slot's table.
+A SCAN cursor has a slot in its lowest bits, and above them a cursor into that slot's table.
 
-CLUSTERSCAN goes from node to node: `MARK-{TAG}-CURSOR` has a key of the slot to go on with, by which clients and nodes find its owner,
-and a cursor of SCAN, which means something only to nodes that hash as the one did whose mark it has. Others begin the slot anew.
+CLUSTERSCAN goes from node to node, with cursors of the form `MARK-{TAG}-CURSOR`. TAG is a key of the next
+slot, so clients and nodes can find the slot's owner. CURSOR is a SCAN cursor. It is valid only on nodes that
+hash keys like the node that issued MARK; other nodes restart the slot.
 
 Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; Valkey 9.1's replies to CLUSTERSCAN.
 """
@@ -36,19 +37,19 @@ cdef enum:
     SLOTS = 16384
     SLOT_BITS = 14
     RANDOM_TRIES = 100
-    EVEN_KEYS = 1024  # while no slot has so many, none is a big one: see node.keyspace.database
-    DRAWS = 1000  # which take less time than to look at all slots
+    EVEN_KEYS = 1024  # a slot with fewer keys is never a big one: see node.keyspace.database
+    DRAWS = 1000  # this many draws are faster than visiting all slots
     MARK_BYTES = 6
     CURSOR_BYTES_MAX = 40  # of CLUSTERSCAN: mark, tag, and a number of 20 digits
 
 
 cdef bint _is_over(Request request, const char* record) noexcept nogil:
-    """Whether its time is over."""
+    """Whether the record's deadline has passed."""
     return record[0] & TIMED and deadline_of(record) <= request.now_ms
 
 
 cdef bint _is_gone(Request request, char* record) noexcept nogil:
-    """The same; then the key is removed now, or hidden."""
+    """Whether the key has expired; if so, it is deleted or hidden now."""
     cdef Key key
     if not _is_over(request, record):
         return False
@@ -58,7 +59,7 @@ cdef bint _is_gone(Request request, char* record) noexcept nogil:
 
 
 cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
-    """The first from there on that has keys; `end` when there is none before that."""
+    """The first slot from `slot` on that has keys; `end` if there is none before `end`."""
     cdef const Table* table
     while slot < end:
         table = request.table_of(slot)
@@ -72,7 +73,7 @@ cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
 
 
 cdef int _only_slot(const char* pattern, size_t size) noexcept nogil:
-    """That of all keys which match a pattern; -1 when they may be in any, since it has wildcards before the end of a hash tag."""
+    """The slot of all keys that match a pattern; -1 (any) if a wildcard comes before the hash tag's end."""
     cdef size_t at, tag = size
     for at in range(size):
         if pattern[at] in (c"*", c"?", c"[", c"\\"):
@@ -85,7 +86,7 @@ cdef int _only_slot(const char* pattern, size_t size) noexcept nogil:
 
 
 cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* found) noexcept nogil:
-    """The next records of slots before `end`, about as many as are asked for; returns the cursor to go on with, 0 at the end."""
+    """Collects about COUNT records from slots before `end`; returns the next cursor, 0 at the end."""
     cdef int slot = asked.cursor & (SLOTS - 1)
     cdef uint64_t position = asked.cursor >> SLOT_BITS
     while slot < end:
@@ -101,12 +102,12 @@ cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* foun
 
 
 cdef int _slot_asked(Request request, const Scan* asked) noexcept nogil:
-    """The only one whose keys may match; -1 when there are several."""
+    """The only slot whose keys can match; -1 if several can."""
     return _only_slot(request.words[asked.pattern], request.sizes[asked.pattern]) if asked.pattern else -1
 
 
 cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcept nogil:
-    """Those of the records that are asked for, which are freed then."""
+    """Replies with the keys that pass MATCH and TYPE, then frees the array of records."""
     cdef size_t at, begin = request.out_bytes
     cdef int count = 0
     cdef char* record
@@ -141,7 +142,7 @@ cdef int scan(Request request) noexcept nogil:
 # CLUSTERSCAN
 
 
-cdef char[MARK_BYTES] _mark  # of how keys are hashed here
+cdef char[MARK_BYTES] _mark  # a fingerprint of how this node hashes keys
 
 
 cdef void _make_mark() noexcept:
@@ -156,7 +157,7 @@ _make_mark()
 
 
 cdef int _reply_cursor_in_cluster(Request request, const char* mark, size_t mark_size, int slot, uint64_t cursor) noexcept nogil:
-    """The first half of the reply, as `reply_cursor`."""
+    """Writes the first half of the reply, like `reply_cursor`."""
     cdef char[CURSOR_BYTES_MAX] text
     cdef const char* tag = tag_of(slot)
     cdef size_t size = mark_size
@@ -171,7 +172,7 @@ cdef int _reply_cursor_in_cluster(Request request, const char* mark, size_t mark
 
 
 cdef bint _read_cluster_cursor(Request request, Scan* asked) noexcept nogil:
-    """The slot to go on with and where in it; False when the request is refused."""
+    """Parses the cursor into a slot and a position in it; False if the request is refused."""
     cdef const char* text = request.words[1]
     cdef const char* end = text + request.sizes[1]
     cdef const char* tag = <const char*> memchr(text, c"-", end - text)
@@ -189,7 +190,7 @@ cdef bint _read_cluster_cursor(Request request, Scan* asked) noexcept nogil:
 
 
 cdef int _end_of_run(const char* readable, int slot) noexcept nogil:
-    """Where the slots end that are here one after the other from `slot` on, which is."""
+    """The end of the contiguous range of readable slots that starts at `slot`, which must be readable."""
     slot += 1
     while slot < SLOTS and readable[slot]:
         slot += 1
@@ -212,7 +213,7 @@ cdef int clusterscan(Request request) noexcept nogil:
     found.records, found.size, found.room = NULL, 0, 0
     only = _slot_asked(request, &asked)
     if request.sizes[1] == 1 and request.words[1][0] == c"0":
-        slot = -1  # a walk begins: who is asked for the first keys is found by the cursor
+        slot = -1  # a new scan: the returned cursor routes the client to the first node
     elif _read_cluster_cursor(request, &asked):
         slot = asked.cursor & (SLOTS - 1)
     else:
@@ -242,7 +243,7 @@ cdef int keys(Request request) noexcept nogil:
     cdef const char* record
     cdef int64_t count = 0, now_ms
     with gil:
-        now_ms = request.db.fields_ms(request.now_ms)  # 0 for who copies data here, and sees all keys
+        now_ms = request.db.fields_ms(request.now_ms)  # 0 for the primary's commands, which see all keys
     while slot < end:
         index = place = 0
         while True:
@@ -263,10 +264,10 @@ cdef int keys(Request request) noexcept nogil:
 
 
 cdef char* _random_key(Request request) noexcept nogil:
-    """A record, each with the same chance; NULL when there is none.
+    """A uniformly random record; NULL if there is none.
 
-    A slot and a place in it are drawn, each place with the same chance and as many for each slot as the longest has. Where few would
-    hit, the keys are counted up to a random number.
+    Draws a slot and a position, as if every slot were as long as the longest, and retries if the position is
+    empty. If few draws would hit, it counts through the keys up to a random index instead.
     """
     cdef const Table* table
     cdef int64_t target
@@ -300,7 +301,7 @@ cdef int randomkey(Request request) noexcept nogil:
             return request.reply_null()
         if not _is_gone(request, record):
             return request.reply_bulk(key_of(record), key_bytes(record))
-    # A replica may hold nothing but keys that its primary has yet to expire; then it is one of them.
+    # A replica may hold only keys that its primary has yet to expire; return one of them.
     record = _random_key(request)
     return request.reply_null() if record == NULL else request.reply_bulk(key_of(record), key_bytes(record))
 

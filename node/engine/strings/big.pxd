@@ -1,4 +1,4 @@
-"""Long strings, which are not in their records: see big.pyx."""
+"""Long strings, stored outside their records: see big.pyx."""
 
 from node.engine.records cimport big_value, is_big
 from node.engine.values cimport Type, Value

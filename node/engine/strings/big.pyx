@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Long strings, which are not in their records, so that many megabytes need not be copied when a part is changed."""
+"""Long strings, stored outside their records so that changing a part does not copy many megabytes."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdlib cimport free
@@ -8,12 +8,12 @@ from libc.string cimport memcpy, memset
 from node.engine.memory cimport allocate, give_pages, resized
 
 cdef enum:
-    FREED_BYTES = 1 << 20  # at a time
-    SPARE_SHARE = 8  # a string that has grown gets so much of its size on top, for the next time
+    FREED_BYTES = 1 << 20  # per step
+    SPARE_SHARE = 8  # a string that grows gets an eighth of its size as spare capacity
 
 
 cdef BigString* new_string(const char* text, size_t size) noexcept nogil:
-    """A string of these bytes; with NULL they are yet to be written."""
+    """Creates a string from `text`. If `text` is NULL, the caller writes the bytes."""
     cdef BigString* made = <BigString*> allocate(sizeof(BigString))
     made.head.type, made.head.owners = &string_type, 1
     made.start, made.size, made.room = <char*> allocate(size), size, size
@@ -23,7 +23,7 @@ cdef BigString* new_string(const char* text, size_t size) noexcept nogil:
 
 
 cdef void resize_string(BigString* string, size_t size) noexcept nogil:
-    """It is cut off, or there are zeros behind what it had."""
+    """Truncates the string, or pads it with zeros."""
     if size > string.room or size < string.room // 2:
         string.room = size + (size // SPARE_SHARE if size > string.size else 0)
         string.start = <char*> resized(string.start, string.room)
@@ -50,7 +50,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
 
 
 cdef bint _free(void* value, size_t* at) noexcept nogil:
-    """The pages of a very long one are given back to the system some at a time, which takes the longest."""
+    """Returns a very long string's pages to the kernel in steps, because that is the slowest part."""
     cdef BigString* string = <BigString*> value
     if string.room - at[0] > FREED_BYTES:
         give_pages(string.start + at[0], FREED_BYTES)

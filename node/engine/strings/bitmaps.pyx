@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group bitmap: a string as bits, the highest of the first byte first, and as integers of any width.
+"""Bitmap commands: a string as bits (the first byte's highest bit first), and as integers of any width.
 
-BITFIELD checks all of its arguments before it does anything; then its steps run in order, on a string that is long enough for
-all of them.
+BITFIELD checks all of its arguments before it does anything. It then extends the string to fit all of its
+operations, and runs them in order.
 
 Source: the pages of these commands; bitops.c of Redis 7.2 for the order of checks, and for what counts as an overflow.
 """
@@ -26,7 +26,7 @@ from node.registry.spec import ACCESS, DENYOOM, FAST, OW, READONLY, RO, RW, UPDA
 
 cdef enum:
     ON_STACK = 16
-    PIECE_BYTES = 32768  # of several strings that are combined: what the processor's first cache holds
+    PIECE_BYTES = 32768  # strings are combined in pieces that fit into the L1 cache
 
 
 cdef const char* BAD_BIT = b"ERR bit is not an integer or out of range"
@@ -36,7 +36,7 @@ cdef const char* BAD_BIT = b"ERR bit is not an integer or out of range"
 
 
 cdef bint _offset(Request request, int word, int width, int64_t* offset) noexcept nogil:
-    """The offset of a bit; with `width`, `#3` is three times that. False when the request is refused for it."""
+    """Parses a bit offset; with `width`, `#3` means three times the width. False if refused."""
     cdef bint is_multiple = width > 0 and request.sizes[word] and request.words[word][0] == c"#"
     if parse_integer(request.words[word] + is_multiple, request.sizes[word] - is_multiple, offset):
         if is_multiple:
@@ -48,7 +48,7 @@ cdef bint _offset(Request request, int word, int width, int64_t* offset) noexcep
 
 
 cdef inline bint _bit_at(const Text* text, int64_t offset) noexcept nogil:
-    """Behind the end there are zeros."""
+    """Bits past the end are 0."""
     return <size_t> (offset >> 3) < text.size and (<unsigned char> text.start[offset >> 3]) >> (7 - (offset & 7)) & 1
 
 
@@ -87,7 +87,7 @@ cdef int setbit(Request request) noexcept nogil:
 
 
 cdef bint _in_bits(Request request, int word, bint* in_bits) noexcept nogil:
-    """Whether a range counts bits, not bytes; False when the request is refused for another word."""
+    """Parses BIT or BYTE into `in_bits`; refuses any other argument and returns False."""
     in_bits[0] = request.is_word(word, b"bit")
     if in_bits[0] or request.is_word(word, b"byte"):
         return True
@@ -96,7 +96,7 @@ cdef bint _in_bits(Request request, int word, bint* in_bits) noexcept nogil:
 
 
 cdef void _range(int64_t size, int64_t* start, int64_t* end, bint in_bits) noexcept nogil:
-    """A range of a string of `size` bytes, both ends included, negative ones from its end: as bits, without the last."""
+    """Converts an inclusive range (negative: from the end) of `size` bytes to a half-open range of bits."""
     if in_bits:
         size *= 8
     start[0] = max(start[0] + size, 0) if start[0] < 0 else min(start[0], size)
@@ -154,7 +154,7 @@ cdef int bitpos(Request request) noexcept nogil:
     _range(text.size, &start, &end, in_bits)
     position = find_bit(<const unsigned char*> text.start, bit, start, end)
     if position < 0 and not bit and request.count < 5 and start < end:
-        position = end  # without an end to the range, zeros follow the string
+        position = end  # with no end given, the string counts as padded with zeros
     return request.reply_integer(position)
 
 
@@ -162,8 +162,8 @@ cdef int bitpos(Request request) noexcept nogil:
 
 
 cdef char _operation(Request request) noexcept nogil:
-    """What BITOP is to do: `A`nd, `O`r, `X`or, `N`ot, `1` (bits that one string alone has), and of the first string and all others
-    `B`oth, `D` (the first alone) and `E` (the others alone). 0 when the request is refused for it.
+    """BITOP's operation as a letter: `A`nd, `O`r, `X`or, `N`ot, `1` for ONE, `B` for ANDOR, `D` for DIFF
+    (the first string alone), `E` for DIFF1 (the others alone). 0 if the request is refused.
     """
     if request.is_word(1, b"and"):
         return c"A"
@@ -221,7 +221,7 @@ cdef int bitop(Request request) noexcept nogil:
 
 
 cdef void _combine(unsigned char* out, size_t size, const Text* texts, int count, char operation) noexcept nogil:
-    """Shorter ones have zeros behind them."""
+    """Shorter strings count as padded with zeros."""
     cdef size_t at, here, skipped, so_far_size
     cdef const unsigned char* so_far
     cdef int nth
@@ -256,7 +256,7 @@ cdef void _combine(unsigned char* out, size_t size, const Text* texts, int count
 
 
 cdef void _keep_single(unsigned char* out, size_t size, const Text* texts, int count) noexcept nogil:
-    """The bits that exactly one string has."""
+    """Computes the bits that are set in exactly one string."""
     cdef unsigned char* seen = <unsigned char*> allocate(2 * size + 1)
     cdef unsigned char* again = seen + size
     cdef const unsigned char* text
@@ -284,14 +284,14 @@ cdef enum:
 cdef struct Step:
     int what
     int overflow
-    int width  # 1 to 64 bits, 63 at most without a sign
+    int width  # 1 to 64 bits; at most 63 if unsigned
     bint signed
     int64_t offset
     int64_t amount  # the value, or the increment
 
 
 cdef uint64_t _get(const char* data, size_t size, const Step* step) noexcept nogil:
-    """The integer of a field, its sign in all higher bits; behind the end there are zeros."""
+    """Reads a field as a sign-extended integer. Bits past the end of the string are 0."""
     cdef uint64_t value = 0
     cdef int64_t at = step.offset
     cdef int left = step.width, here
@@ -306,7 +306,7 @@ cdef uint64_t _get(const char* data, size_t size, const Step* step) noexcept nog
 
 
 cdef inline uint64_t _extended(uint64_t value, const Step* step) noexcept nogil:
-    """What is left of a number in the width of a field."""
+    """Truncates a number to the field's width, and sign-extends it if the field is signed."""
     if step.width == 64:
         return value
     value &= (<uint64_t> 1 << step.width) - 1
@@ -330,10 +330,10 @@ cdef void _put(char* data, const Step* step, uint64_t value) noexcept nogil:
 
 
 cdef bint _compute(const Step* step, uint64_t old, uint64_t* new) noexcept nogil:
-    """What a field that has `old` gets; False when that is not to be stored.
+    """Computes the new value of a field that holds `old`; False if it must not be stored.
 
-    As in Redis, an unsigned field takes negative numbers for large ones, and a signed one too where the distance to its upper
-    limit is more than 63 bits.
+    As in Redis, an unsigned field treats a negative number as a large one. So does a signed field, if the
+    distance to its upper limit needs more than 63 bits.
     """
     cdef int64_t high = <int64_t> ((<uint64_t> 1 << (step.width - step.signed)) - 1), low = -high - 1 if step.signed else 0
     cdef int64_t amount = step.amount, value = <int64_t> old
@@ -357,7 +357,7 @@ cdef bint _compute(const Step* step, uint64_t old, uint64_t* new) noexcept nogil
 
 
 cdef bint _read_type(Request request, int word, Step* step) noexcept nogil:
-    """`u8`, `i16`, …; False when the request is refused for it."""
+    """Parses a type such as `u8` or `i16`; False if the request is refused."""
     cdef const char* text = request.words[word]
     cdef int64_t width
     if request.sizes[word] and (text[0] == c"i" or text[0] == c"u"):
@@ -370,7 +370,7 @@ cdef bint _read_type(Request request, int word, Step* step) noexcept nogil:
 
 
 cdef int _read_steps(Request request, Step* steps) noexcept nogil:
-    """How many there are; -1 when the request is refused."""
+    """Parses the operations and returns their number; -1 if the request is refused."""
     cdef int at = 2, count = 0, overflow = WRAP, words
     cdef Step* step
     while at < request.count:
@@ -430,7 +430,7 @@ cdef void _change_fields(Request request, const Step* steps, int count) noexcept
     for at in range(count):
         if steps[at].what != GET:
             size = max(size, <size_t> ((steps[at].offset + steps[at].width + 7) >> 3))
-    has_changed = size > text.size  # replicas must have it as long
+    has_changed = size > text.size  # replicas must grow the string too
     start = edit_string(request, &key, size)
     request.reply_length(c"*", count)
     for at in range(count):

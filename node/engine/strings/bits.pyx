@@ -1,12 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Strings as arrays of bits. The loops have no branch inside, so the compiler makes vector instructions of them."""
+"""Strings as arrays of bits. The loops are branch-free, so the compiler vectorises them."""
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t
 from libc.string cimport memcpy, memset
 
 
 cdef extern from "../processor.h":
-    pass  # which bits.h includes
+    pass  # included by bits.h
 
 cdef extern from "bits.h" nogil:
     uint64_t (*shoal_count)(const uint8_t* data, size_t size)
@@ -17,7 +17,7 @@ cdef inline int64_t _ones(unsigned char byte) noexcept nogil:
 
 
 cdef int64_t count_bits(const unsigned char* data, int64_t start, int64_t stop) noexcept nogil:
-    """How many bits are set from `start` on and before `stop`, which lie within the string."""
+    """Counts the set bits from `start` up to `stop` (exclusive). The range must lie within the string."""
     cdef int64_t first = start >> 3, last = (stop + 7) >> 3
     if start >= stop:
         return 0
@@ -29,7 +29,7 @@ cdef int64_t count_bits(const unsigned char* data, int64_t start, int64_t stop) 
 
 
 cdef int64_t find_bit(const unsigned char* data, bint bit, int64_t start, int64_t stop) noexcept nogil:
-    """The first such bit from `start` on and before `stop`, which lie within the string; -1 when there is none."""
+    """The first bit equal to `bit` from `start` up to `stop`, or -1. The range must lie within the string."""
     cdef int64_t at = start >> 3, last = (stop + 7) >> 3, position
     cdef unsigned int flip = 0 if bit else 0xFF, candidates
     cdef uint64_t boring = 0 if bit else ~<uint64_t> 0
@@ -60,8 +60,8 @@ cdef void combine(
     unsigned char* out, const unsigned char* one, size_t one_size, const unsigned char* other, size_t other_size, size_t size,
     char operation
 ) noexcept nogil:
-    """Combines `size` bytes of two strings, behind whose ends are zeros. `operation` is `A`, `O`, `X`, or `D` for bits that
-    `one` alone has; `out` may be `one`.
+    """Combines `size` bytes of two strings, which count as padded with zeros. `operation` is `A`, `O`, `X`,
+    or `D` for bits set only in `one`. `out` may be `one`.
     """
     cdef size_t at, both = min(size, min(one_size, other_size)), end = min(size, max(one_size, other_size))
     if operation == c"A":

@@ -1,9 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""INCREX: a counter with bounds that gets its time to live at the same go.
+"""INCREX: increments a counter within bounds and sets its time to live in one command.
 
-What would go beyond a bound, or out of range, is not added; with SATURATE as much is as fits. Replicas are told of a SET.
+An increment that would cross a bound or overflow is not applied; with SATURATE the result is clamped instead.
+The command is propagated as SET.
 
-Source: the page of INCREX; redis-server 8.8 for the order of checks, and what replicas are told.
+Source: the INCREX page; redis-server 8.8 for the order of checks and for propagation.
 """
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
@@ -29,18 +30,18 @@ cdef extern from "<float.h>" nogil:
 
 
 cdef struct Step:
-    int more, lowest, highest, amount  # words of the request, 0: not given
-    int64_t integer  # what `more` says
+    int more, lowest, highest, amount  # argument indexes, 0: not given
+    int64_t integer  # the parsed increment (`more`)
     long double number
-    int ttl  # what `amount` is, or PERSIST
+    int ttl  # the option that `amount` belongs to, or PERSIST
     bint is_float, saturates, only_new
 
 
-# What is asked for
+# Arguments
 
 
 cdef bint _read_options(Request request, Step* step) noexcept nogil:
-    """False when the request is refused. Of numbers the increment alone is looked at now."""
+    """False if the request is refused. The increment is the only number parsed here."""
     cdef int word = 2, ttl
     cdef int* place
     step.more = step.lowest = step.highest = step.amount = 0
@@ -81,7 +82,7 @@ cdef bint _read_options(Request request, Step* step) noexcept nogil:
 
 
 cdef bint _read_integer(Request request, int word, const char* why, int64_t* value) noexcept nogil:
-    """Leaves the value as it is where no word is given; False when the request is refused for one."""
+    """Parses argument `word`, or leaves `value` unchanged if `word` is 0; False if the request is refused."""
     if word and not parse_integer(request.words[word], request.sizes[word], value):
         request.refuse(why)
         return False
@@ -111,7 +112,7 @@ cdef bint _are_bounds(Request request, bint are_in_order) noexcept nogil:
     return are_in_order
 
 
-# Adding; each returns whether it has
+# Adding; each function returns whether it applied the increment
 
 
 cdef bint _add_integer(bint saturates, int64_t more, int64_t lowest, int64_t highest, int64_t* value) noexcept nogil:
@@ -148,7 +149,7 @@ cdef int _reply_float(Request request, long double value) noexcept nogil:
 
 
 cdef void _tell(Request request, Key* key, const char* text, size_t size, const Step* step, int64_t deadline_ms) noexcept nogil:
-    """The key has its new value: it gets its time to live, and replicas are told both."""
+    """After the value is stored: sets the time to live, and propagates both."""
     cdef char[20] digits
     cdef bint had_deadline = key.record[0] & TIMED != 0
     cdef bint keeps = not deadline_ms and step.ttl != PERSIST
@@ -170,7 +171,7 @@ cdef void _tell(Request request, Key* key, const char* text, size_t size, const 
 
 
 cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* deadline_ms) noexcept nogil:
-    """Whether the key is to be there; else it is removed. A deadline that is to be its first one is taken back where it has one."""
+    """False if the new deadline has passed; the key is then removed. ENX keeps an existing deadline."""
     if step.only_new and key.record != NULL and key.record[0] & TIMED:
         deadline_ms[0] = 0
     if not deadline_ms[0] or not request.is_over(deadline_ms[0]):
@@ -182,7 +183,7 @@ cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* d
 
 
 cdef bint _read_expiry(Request request, const Step* step, int64_t* deadline_ms) noexcept nogil:
-    """0 without a time to live; False when the request is refused for it."""
+    """Parses the deadline, 0 for none; False if the request is refused."""
     deadline_ms[0] = 0
     if step.only_new and step.ttl == NONE:
         request.refuse(b"ERR ENX flag requires an expiration")

@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group string that store, return and remove a whole value, and counters. Those on parts are in parts.pyx, those on
-several keys in several.pyx.
+"""String commands that store, return or remove a whole value, and counters. Commands on substrings are in
+parts.pyx, multi-key commands in several.pyx.
 
-What replicas are told: a time to live always as the absolute deadline that came out of it, a SET with a condition that compares, and
-GETSET, as SET, GETDEL, DELEX and DELIFEQ as DEL, GETEX as PEXPIREAT, PERSIST or DEL, INCRBYFLOAT as SET.
+Propagation: a time to live always becomes an absolute deadline. GETSET, INCRBYFLOAT and a SET with a
+comparison become a plain SET. GETDEL, DELEX and DELIFEQ become DEL. GETEX becomes PEXPIREAT, PERSIST or DEL.
 
 Source: the pages of these commands; t_string.c of Redis 7.2 for the order of checks.
 """
@@ -101,7 +101,7 @@ cdef int _set_with_options(Request request) noexcept nogil:
 
 
 cdef void _retell_set(Request request, const Options* options) noexcept nogil:
-    """Without GET, and without a condition that older versions do not know."""
+    """Propagates the SET without GET, and without a comparison, which older versions do not know."""
     cdef int word, count = request.count - (2 if options.compared else 0)
     for word in range(3, request.count):
         count -= word != options.compared and request.is_word(word, b"get")
@@ -139,7 +139,7 @@ cdef int psetex(Request request) noexcept nogil:
     return _set_with_ttl(request, PX, b"ERR invalid expire time in 'psetex' command")
 
 
-# GET with an effect
+# GET with a side effect
 
 
 cdef int getset(Request request) noexcept nogil:

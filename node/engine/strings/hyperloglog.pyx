@@ -1,19 +1,21 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group hyperloglog: strings that estimate how many different elements were added to them.
+"""HyperLogLog commands: strings that estimate how many distinct elements were added to them.
 
-An element's hash chooses one of 16384 registers, and the register keeps the longest run of zero bits (the *rank*) that a hash had.
-The string is Redis's own: a header of 16 bytes ("HYLL", the encoding, three bytes not used, the last estimate, whose highest bit says
-that it is of old), then the registers, either *dense*, 6 bits each with the lowest first, or *sparse*, as runs of equal ones:
+An element's hash selects one of 16384 registers. The register keeps the longest run of zero bits (the *rank*)
+seen in any hash. The format is Redis's: a 16-byte header ("HYLL", the encoding, three unused bytes, and the
+cached estimate, whose highest bit marks it as stale), then the registers. They are either *dense*, 6 bits
+each with the lowest first, or *sparse*, as runs of equal values:
 
     00xxxxxx            1 to 64 registers of 0
     01xxxxxx xxxxxxxx   1 to 16384 registers of 0
     1vvvvvxx            1 to 4 registers of 1 to 32
 
-Each number is stored less one. The form is not unique, and replicas and DUMP payloads compare bytes, so a change does what Redis
-does: the run that holds the register is split, and then, from the run before it, up to five steps join neighbours of equal value
-where the two fit into one run. A sparse one becomes dense when it would grow too long, or when a rank is above 32.
+Each number is stored minus one. The sparse form is not unique, and replicas and DUMP payloads are compared
+byte by byte, so an update does exactly what Redis does. It splits the run that holds the register. Then,
+starting at the previous run, it takes up to five steps that merge equal neighbours if they fit into one run.
+A sparse string becomes dense when it would grow too long, or when a rank is above 32.
 
-PFCOUNT keeps its estimate in the string. That is a change: replicas are told, but nobody is notified of an event.
+PFCOUNT caches its estimate in the string. That change is propagated, but sends no keyspace notification.
 
 Source: the pages of these commands; hyperloglog.c of Redis 7.2 for the format and the hash (MurmurHash64A). The estimate is that of
 Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", arXiv:1702.01284.
@@ -35,7 +37,7 @@ from node.registry.spec import ACCESS, ADMIN, DENYOOM, FAST, INSERT, MAY_REPLICA
 
 
 cdef extern from "../processor.h":
-    pass  # which registers.h includes
+    pass  # included by registers.h
 
 cdef extern from "registers.h" nogil:
     int SHOAL_WEIGHED_MAX
@@ -60,13 +62,13 @@ cdef enum:
     INDEX_BITS = 14
     RANK_MAX = 51
     SPARSE_RANK_MAX = 32
-    ZEROS_MAX = 64  # in a run of one byte
+    ZEROS_MAX = 64  # in a one-byte run
     VALUES_MAX = 4
     JOIN_STEPS = 5
-    UNITED_AT_ONCE = 32  # dense ones
-    SPLIT_BYTES = 4  # what a string has more while a run of zeros is split than when the rest of it is gone
+    UNITED_AT_ONCE = 32  # dense strings merged in one pass
+    SPLIT_BYTES = 4  # how much a string can exceed its final size while a run of zeros is being split
 
-    # What becomes of a register that is to have at least some rank
+    # Results of raising a register to a rank
     SAME
     RAISED
     TOO_LARGE  # for the sparse form
@@ -86,7 +88,7 @@ cdef inline bint _is_dense(const Text* text) noexcept nogil:
 
 
 cdef int _checked(Request request, int found, const Text* text) noexcept nogil:
-    """Refuses a string that does not look like a HyperLogLog; what it says of its registers may be wrong nevertheless."""
+    """Refuses a string that does not look like a HyperLogLog. Its registers may still be corrupted."""
     if found != FOUND:
         return found
     if text.size >= HEADER_BYTES and not memcmp(text.start, b"HYLL", 4):
@@ -105,7 +107,7 @@ cdef int _find(Request request, Key* key, int word, Text* text) noexcept nogil:
 
 
 cdef void _pack(const unsigned char* ranks, char* data) noexcept nogil:
-    """Makes a string, which has room for it and a header, a dense one with these registers."""
+    """Writes the registers to `data` in dense form. `data` must have space for them and a header."""
     cdef unsigned char* out = <unsigned char*> data + HEADER_BYTES
     cdef size_t nth = 0
     cdef unsigned int four
@@ -117,10 +119,10 @@ cdef void _pack(const unsigned char* ranks, char* data) noexcept nogil:
         nth += 4
 
 
-# Runs of a sparse one
+# Runs of the sparse form
 
 
-# Where one ends depends on its first byte, which nobody can guess: so there is no branch here.
+# A run's length depends on its first byte, which is unpredictable, so these functions are branch-free.
 
 
 cdef inline int _is_long(unsigned char byte) noexcept nogil:
@@ -132,15 +134,15 @@ cdef inline int _value(unsigned char byte) noexcept nogil:
 
 
 cdef inline int _span(const unsigned char* run) noexcept nogil:
-    """How many registers it has."""
+    """How many registers the run covers."""
     cdef int is_long = _is_long(run[0])
     return ((run[0] & (63 >> (run[0] >> 7) * 4)) << 8 * is_long | (run[is_long] & -is_long)) + 1
 
 
-cdef struct Runs:  # of a sparse string, one after the other
+cdef struct Runs:  # an iterator over the runs of a sparse string
     const unsigned char* data
-    size_t at, size  # where the next one begins
-    int first, span, value  # so many registers from the first on have this value
+    size_t at, size  # `at`: the offset of the next run
+    int first, span, value  # `span` registers, starting at `first`, have this value
 
 
 cdef inline void _open_runs(Runs* runs, const Text* text) noexcept nogil:
@@ -149,7 +151,7 @@ cdef inline void _open_runs(Runs* runs, const Text* text) noexcept nogil:
 
 
 cdef inline bint _next_run(Runs* runs) noexcept nogil:
-    """False behind the last one; `first` is the number of registers then, unless the string is corrupted."""
+    """False after the last run; `first` is then the number of registers, unless the string is corrupted."""
     cdef const unsigned char* run = runs.data + runs.at
     runs.first += runs.span
     if runs.at >= runs.size:
@@ -164,7 +166,7 @@ cdef inline bint _next_run(Runs* runs) noexcept nogil:
 
 
 cdef bint _unpack(const Text* text, unsigned char* ranks) noexcept nogil:
-    """All registers, a byte each; False when a sparse string is corrupted."""
+    """Unpacks all registers, one byte each; False if a sparse string is corrupted."""
     if _is_dense(text):
         shoal_unpack(<const unsigned char*> text.start + HEADER_BYTES, ranks)
         return True
@@ -181,7 +183,7 @@ cdef bint _is_whole(const Text* sparse) noexcept nogil:
 
 
 cdef bint _raise_ranks(unsigned char* ranks, const Text* sparse) noexcept nogil:
-    """Makes registers, a byte each, at least those of a sparse string; False when that is corrupted."""
+    """Raises `ranks` (one byte each) to the registers of a sparse string; False if it is corrupted."""
     cdef Runs runs
     cdef int nth
     _open_runs(&runs, sparse)
@@ -194,7 +196,7 @@ cdef bint _raise_ranks(unsigned char* ranks, const Text* sparse) noexcept nogil:
 
 
 cdef bint _raise_all(char* dense, const Text* sparse) noexcept nogil:
-    """The same for the registers of a dense string."""
+    """Like `_raise_ranks`, for the registers of a dense string."""
     cdef Runs runs
     cdef int nth
     _open_runs(&runs, sparse)
@@ -206,7 +208,7 @@ cdef bint _raise_all(char* dense, const Text* sparse) noexcept nogil:
 
 
 cdef int _put_run(unsigned char* out, int value, int span) noexcept nogil:
-    """Writes the run of `span` registers, nothing for none; how many bytes it takes."""
+    """Writes a run of `span` registers, or nothing if `span` is 0; returns its size in bytes."""
     if span == 0:
         return 0
     if value:
@@ -221,7 +223,7 @@ cdef int _put_run(unsigned char* out, int value, int span) noexcept nogil:
 
 
 cdef size_t _join(unsigned char* data, size_t size, size_t at) noexcept nogil:
-    """Joins neighbours of equal value from a run on; the size that is left."""
+    """Merges neighbouring runs of equal value, starting at offset `at`; returns the new size."""
     cdef int _, span
     for _ in range(JOIN_STEPS):
         if at + 1 >= size:
@@ -239,9 +241,9 @@ cdef size_t _join(unsigned char* data, size_t size, size_t at) noexcept nogil:
     return size
 
 
-cdef struct Cursor:  # where a search for a later register may go on
-    size_t at, before  # a run, and the one before it
-    int first  # register of the run
+cdef struct Cursor:  # where the search for a later register can resume
+    size_t at, before  # offsets of a run and of the previous run
+    int first  # the run's first register
 
 
 cdef inline void _rewind(Cursor* cursor) noexcept nogil:
@@ -250,7 +252,7 @@ cdef inline void _rewind(Cursor* cursor) noexcept nogil:
 
 
 cdef int _raise_sparse(Buffer* sparse, int index, int rank, int64_t bytes_max, Cursor* cursor) noexcept nogil:
-    """Makes a register at least `rank`. Nothing is changed unless it is RAISED."""
+    """Raises a register to at least `rank`. Nothing changes unless the result is RAISED."""
     cdef unsigned char* data = <unsigned char*> sparse.start
     cdef size_t size = sparse.size, at = cursor.at, before = cursor.before, passed, last = 0
     cdef unsigned char[6] parts
@@ -288,7 +290,7 @@ cdef int _raise_sparse(Buffer* sparse, int index, int rank, int64_t bytes_max, C
 
 
 cdef bint _encode(const unsigned char* ranks, Buffer* sparse, int64_t bytes_max) noexcept nogil:
-    """Writes the registers behind the header of one without elements; False where they, or the way there, are too long."""
+    """Encodes the registers after an empty string's header; False if it would ever exceed `bytes_max`."""
     cdef int first = 0, end
     cdef unsigned char* data
     sparse.size = HEADER_BYTES
@@ -328,7 +330,7 @@ cdef int _place(const char* text, size_t size, int* rank) noexcept nogil:
         hashed = (hashed ^ block) * MULTIPLIER
     hashed = (hashed ^ (hashed >> 47)) * MULTIPLIER
     hashed ^= hashed >> 47
-    rest = hashed >> INDEX_BITS | <uint64_t> 1 << (RANK_MAX - 1)  # which ends the run of zeros of one that has no other bit
+    rest = hashed >> INDEX_BITS | <uint64_t> 1 << (RANK_MAX - 1)  # a sentinel, in case all other bits are 0
     rank[0] = 1
     while not rest & 1:
         rest >>= 1
@@ -337,7 +339,7 @@ cdef int _place(const char* text, size_t size, int* rank) noexcept nogil:
 
 
 cdef bint _raise_dense(char* dense, int index, int rank) noexcept nogil:
-    """Makes a register at least `rank`; False when it was."""
+    """Raises a register to at least `rank`; False if it already was that high."""
     cdef unsigned char* data = <unsigned char*> dense + HEADER_BYTES + index * 6 // 8
     cdef int shift = index * 6 & 7
     cdef unsigned int both = data[0]
@@ -353,7 +355,7 @@ cdef bint _raise_dense(char* dense, int index, int rank) noexcept nogil:
 
 
 cdef void _make_dense(char* data, const char* head, const Text* sparse) noexcept nogil:
-    """Makes a string, which has room for it, the dense form of a sparse one that is whole."""
+    """Writes the dense form of a valid sparse string to `data`, which must be large enough."""
     memcpy(data, head, HEADER_BYTES)
     memset(data + HEADER_BYTES, 0, DENSE_BYTES - HEADER_BYTES)
     data[ENCODING_AT] = DENSE
@@ -433,8 +435,8 @@ cdef double _tau(double x) noexcept nogil:
 
 
 cdef int64_t _estimate(double weight, int zeros) noexcept nogil:
-    """How many elements were added: `weight` is the sum of 2 to the power of minus its rank for each register that is not 0. Far out
-    of 64 bits it is the least integer.
+    """Estimates the cardinality. `weight` is the sum of 2^-rank over all non-zero registers. Returns
+    INT64_MIN if the estimate does not fit into 64 bits.
     """
     cdef double total = REGISTERS, exact, rounded
     weight += total * _sigma(zeros / total)
@@ -447,7 +449,7 @@ cdef int64_t _estimate(double weight, int zeros) noexcept nogil:
 
 
 cdef int64_t _estimate_by_ranks(const int* counts) noexcept nogil:
-    """The same, where `counts` says how many registers have each rank."""
+    """Like `_estimate`, from a histogram: `counts` has the number of registers of each rank."""
     cdef double total = REGISTERS, weight = total * _tau((total - counts[RANK_MAX]) / total)
     cdef int rank
     for rank in range(RANK_MAX - 1, 0, -1):
@@ -457,7 +459,7 @@ cdef int64_t _estimate_by_ranks(const int* counts) noexcept nogil:
 
 
 cdef int64_t _estimate_all(const unsigned char* ranks) noexcept nogil:
-    """The same of all registers, a byte each."""
+    """Like `_estimate`, from all registers, one byte each."""
     cdef int[64] counts
     cdef int nth, zeros
     cdef uint64_t weight = shoal_weigh(ranks, &zeros)
@@ -470,7 +472,7 @@ cdef int64_t _estimate_all(const unsigned char* ranks) noexcept nogil:
 
 
 cdef bint _count(const Text* text, int64_t* count) noexcept nogil:
-    """The estimate for a string; False when that is corrupted."""
+    """Computes a string's estimate; False if the string is corrupted."""
     cdef unsigned char[REGISTERS] ranks
     cdef int[64] counts
     cdef Runs runs
@@ -509,7 +511,7 @@ cdef int pfcount(Request request) noexcept nogil:
         return request.reply_integer(count)
     if not _count(&text, &count):
         return request.refuse(NOT_WHOLE)
-    if request.obeys or request.is_over(request.now_ms):  # a replica holds what its primary holds, and keeps nothing for its clients
+    if request.obeys or request.is_over(request.now_ms):  # a replica caches only when its primary does
         data = edit_string(request, &key, text.size)
         memcpy(data + ESTIMATE_AT, &count, 8)
         request.changed(&key, c"$", b"")
@@ -519,14 +521,14 @@ cdef int pfcount(Request request) noexcept nogil:
 # Merging
 
 
-cdef struct United:  # the highest of each register among several strings
-    bint is_dense  # one of them was
-    char[DENSE_BYTES] dense  # then they are here
-    unsigned char[REGISTERS] ranks  # else here, a byte each
+cdef struct United:  # the maximum of each register over several strings
+    bint is_dense  # at least one string was dense
+    char[DENSE_BYTES] dense  # the registers if `is_dense`
+    unsigned char[REGISTERS] ranks  # the registers otherwise, one byte each
 
 
 cdef bint _unite(Request request, int word, United* united) noexcept nogil:
-    """Those of all keys from `word` on; False when the request is refused for one."""
+    """Merges the registers of all keys from argument `word` on; False if the request is refused."""
     cdef Key key
     cdef Text text
     cdef Buffer dense, sparse
@@ -556,7 +558,7 @@ cdef bint _unite(Request request, int word, United* united) noexcept nogil:
 
 
 cdef void _unite_dense(United* united, const unsigned char** strings, size_t count) noexcept nogil:
-    """Begins with these, whose registers are given; more than a few at once would not stay in the processor's cache."""
+    """Initialises `united` from the registers of dense strings, in batches that fit into the CPU cache."""
     cdef unsigned char* registers = <unsigned char*> united.dense + HEADER_BYTES
     cdef size_t here = min(count, <size_t> UNITED_AT_ONCE)
     if not count:
@@ -572,7 +574,7 @@ cdef void _unite_dense(United* united, const unsigned char** strings, size_t cou
 
 
 cdef bint _unite_sparse(United* united, const Text* strings, size_t count) noexcept nogil:
-    """Adds these; False when one is corrupted."""
+    """Merges sparse strings into `united`; False if one is corrupted."""
     cdef size_t nth
     for nth in range(count):
         if not (_raise_all(united.dense, &strings[nth]) if united.is_dense else _raise_ranks(united.ranks, &strings[nth])):
@@ -581,7 +583,7 @@ cdef bint _unite_sparse(United* united, const Text* strings, size_t count) noexc
 
 
 cdef bint _merge_sparse(const unsigned char* ranks, Buffer* sparse, int64_t bytes_max) noexcept nogil:
-    """Raises the registers of a sparse one to these, in order as Redis does; False where the sparse form cannot hold them."""
+    """Raises a sparse string's registers to `ranks`, in Redis's order; False if it cannot stay sparse."""
     cdef int index
     cdef unsigned char too_high = 0
     cdef Cursor cursor
@@ -632,7 +634,7 @@ cdef int pfmerge(Request request) noexcept nogil:
     return request.reply(b"+OK\r\n", 5)
 
 
-# Looking inside
+# Debugging
 
 
 cdef int pfdebug(Request request) noexcept nogil:
@@ -668,7 +670,7 @@ cdef int pfdebug(Request request) noexcept nogil:
 
 
 cdef int _reply_runs(Request request, const Text* text) noexcept nogil:
-    """The runs of a sparse one: `z` and `Z` for zeros in one byte and in two, `v` with value and length."""
+    """Replies with the runs: `z` and `Z` for one- and two-byte zero runs, `v` with value and length."""
     cdef size_t at = HEADER_BYTES
     cdef Buffer told
     cdef Runs runs
@@ -690,7 +692,7 @@ cdef int _reply_runs(Request request, const Text* text) noexcept nogil:
 
 
 cdef int pfselftest(Request request) noexcept nogil:
-    """Registers keep their values, both forms agree, estimates are near the truth."""
+    """Checks that registers keep their values, that both forms agree, and that estimates are accurate."""
     cdef unsigned char[REGISTERS] ranks, others
     cdef char[DENSE_BYTES] dense
     cdef Buffer sparse

@@ -1,14 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """LCS: the longest common subsequence of two strings.
 
-L(i, j), the length for the first i bytes of one string and the first j of the other, grows by 0 or 1 from one column to the next. So a
-row of the table is one bit a column, and 64 columns of the next row follow from those of the one before with an addition and a few
-logical operations.
+L(i, j) is the LCS length of the first i bytes of one string and the first j of the other. It grows by 0 or 1
+from one column to the next, so a row of the table needs one bit per column. An addition and a few logical
+operations compute 64 columns of a row from the previous row.
 
-The way back through the table takes the turns that Redis takes, or another subsequence of the same length would come out. A match goes
-up and left. Else it goes to the left, unless only the cell above keeps the length: where the length grows in this column.
+Backtracking takes the same turns as Redis; otherwise it would find another subsequence of the same length. On
+a match it goes up and left. Otherwise it goes left, unless the length grows in this column: then only the
+cell above keeps the length.
 
-Source: the page of LCS; the bits are those of H. Hyyrö, "Bit-parallel LCS-length computation revisited", 2004.
+Source: the LCS page; the bit vectors are from H. Hyyrö, "Bit-parallel LCS-length computation revisited", 2004.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -41,11 +42,11 @@ cdef struct Asked:
     int64_t shortest
 
 
-cdef struct Run:  # a stretch that both strings share
+cdef struct Run:  # a substring that both strings share
     size_t a, b, size
 
 
-cdef struct Runs:  # the last one first
+cdef struct Runs:  # in reverse order
     Run* runs
     size_t count, room
 
@@ -54,12 +55,12 @@ cdef struct Runs:  # the last one first
 
 
 cdef inline size_t _words(const Text* b) noexcept nogil:
-    """What a row takes. A bit is 0 where the length grows."""
+    """The number of 64-bit words in a row. A bit is 0 where the length grows."""
     return b.size // BITS + 1
 
 
 cdef uint64_t* _masks(const Text* b) noexcept nogil:
-    """For each byte the columns that hold it."""
+    """For each byte value, a bit mask of the columns that hold it."""
     cdef size_t at, words = _words(b)
     cdef uint64_t* masks = <uint64_t*> allocate(256 * words * 8)
     memset(masks, 0, 256 * words * 8)
@@ -94,7 +95,7 @@ cdef int64_t _length(const Text* a, const Text* b) noexcept nogil:
 
 
 cdef void _add(Runs* found, size_t a, size_t b) noexcept nogil:
-    """The byte before those that were added last, or one further ahead."""
+    """Adds a matching byte: extends the last run backwards if it is adjacent, else starts a new run."""
     cdef Run* last = &found.runs[found.count - 1] if found.count else NULL
     if last != NULL and last.a == a + 1 and last.b == b + 1:
         last.a, last.b, last.size = a, b, last.size + 1
@@ -131,7 +132,7 @@ cdef void _find(const Text* a, const Text* b, Runs* found) noexcept nogil:
 
 
 cdef bint _options(Request request, Asked* asked) noexcept nogil:
-    """False when the request is refused for them."""
+    """Parses the options; False if the request is refused."""
     cdef int word = 3
     asked.length = asked.places = asked.lengths = False
     asked.shortest = 0
@@ -157,7 +158,7 @@ cdef bint _options(Request request, Asked* asked) noexcept nogil:
 
 
 cdef bint _string(Request request, int word, Text* text) noexcept nogil:
-    """That of a key, an empty one without the key; False when the request is refused for it."""
+    """Reads a key's string, which is empty if the key is missing; False if the request is refused."""
     cdef Key key
     text.start, text.size = b"", 0
     if not request.read(&key, word) or string_at(key.record, text):

@@ -1,4 +1,4 @@
-"""What SET, MSETEX, GETEX and DELEX are told beside keys and values: see options.pyx."""
+"""The options of SET, MSETEX, GETEX and DELEX: see options.pyx."""
 
 from libc.stdint cimport int64_t
 
@@ -14,7 +14,7 @@ cdef enum:
     PXAT
     KEEPTTL
     PERSIST
-    # Conditions, the last four with what is compared
+    # Conditions; the last four take a value to compare with
     NX
     XX
     IFEQ
@@ -23,11 +23,11 @@ cdef enum:
     IFDNE
 
 
-cdef struct Options:  # of the words for times to live only one may be given, and of conditions; it may be repeated
+cdef struct Options:  # at most one TTL option and one condition, though each may be repeated
     int ttl
-    int amount  # the word that says how much
+    int amount  # argument index of the time
     int condition
-    int compared  # the word with which the string is compared
+    int compared  # argument index of the value to compare with
     bint get
 
 

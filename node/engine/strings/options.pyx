@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What SET, MSETEX, GETEX and DELEX are told beside keys and values: times to live, and conditions.
+"""The options of SET, MSETEX, GETEX and DELEX: times to live and conditions.
 
-IFEQ and IFNE compare the string itself, IFDEQ and IFDNE its digest (XXH3, 64 bits, as 16 hexadecimal digits). A string that is not
-there is equal to none.
+IFEQ and IFNE compare the string itself, IFDEQ and IFDNE its digest (XXH3, 64 bits, as 16 hexadecimal digits).
+A missing string is not equal to anything.
 
 Source: the pages of these commands, and the running servers.
 """
@@ -26,7 +26,7 @@ cdef object _xxh3 = None
 
 
 cdef bint read_deadline(Request request, int word, int unit, const char* why, int64_t* deadline_ms) noexcept nogil:
-    """The end of life that the amount at `word` says; False when the request is refused for it, with `why` for one that cannot be."""
+    """Converts the time in argument `word` to a deadline; False if refused (with `why` if out of range)."""
     cdef int64_t amount, unit_ms = 1000 if unit == EX or unit == EXAT else 1
     cdef int64_t now_ms = request.now_ms if unit == EX or unit == PX else 0
     if not request.integer(word, &amount):
@@ -39,8 +39,8 @@ cdef bint read_deadline(Request request, int word, int unit, const char* why, in
 
 
 cdef bint _store_in_place(Request request, Key* key, int word) noexcept nogil:
-    """Gives a short string that has a deadline another value, and leaves the deadline: to change that is cheaper than to take it away
-    and give another. False for all that `store_string` has more to do about.
+    """Overwrites a short string that has a deadline, and keeps the deadline: changing it is cheaper than
+    removing it and adding another. False for cases that need the full `store_string`.
     """
     cdef int64_t number
     if key.record == NULL or not key.record[0] & TIMED or key.record[0] & KIND not in (STRING, INTEGER):
@@ -56,7 +56,7 @@ cdef bint _store_in_place(Request request, Key* key, int word) noexcept nogil:
 
 
 cdef void store_expiring(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil:
-    """Sets a key to the string at the word `value`, with a deadline; replicas are told both in one SET."""
+    """Sets a key to argument `value` with a deadline, and propagates both as one SET."""
     cdef char[20] text
     if not _store_in_place(request, key, value):
         store_string(request, key, value)
@@ -75,14 +75,14 @@ cdef void store_expiring(Request request, Key* key, int value, int64_t deadline_
 
 cdef uint64_t _digest(const Text* text) noexcept with gil:
     global _xxh3
-    if _xxh3 is None:  # few need it
+    if _xxh3 is None:  # rarely needed
         from xxhash import xxh3_64_intdigest
         _xxh3 = xxh3_64_intdigest
     return _xxh3(PyBytes_FromStringAndSize(text.start, text.size))
 
 
 cdef bint _read_digest(Request request, int word, uint64_t* digest) noexcept nogil:
-    """False when no string has it, since it is not a number; a word of another length is refused."""
+    """Parses a digest; False if it is not hexadecimal and so cannot match. A wrong length is refused."""
     cdef int at, digit
     if request.sizes[word] != DIGEST_DIGITS:
         request.refuse(b"ERR must be exactly 16 hexadecimal characters")
@@ -111,7 +111,7 @@ cdef void reply_digest(Request request, const Text* text) noexcept nogil:
 
 
 cdef int is_met(Request request, int condition, int compared, const Text* text) noexcept nogil:
-    """Whether a string, NULL for none, is as the word says that stands there; REFUSED when that is not a digest."""
+    """Whether a string (NULL: missing) meets the condition on argument `compared`; REFUSED: a bad digest."""
     cdef uint64_t digest
     cdef bint is_equal
     if text == NULL:
@@ -123,11 +123,11 @@ cdef int is_met(Request request, int condition, int compared, const Text* text) 
     return REFUSED if request.refusal.size else is_equal == (condition == IFDEQ)
 
 
-# Words
+# Parsing options
 
 
 cdef int comparison(Request request, int at) noexcept nogil:
-    """Which condition with something to compare stands there; NONE: another word."""
+    """The comparison (IFEQ, IFNE, IFDEQ, IFDNE) named by argument `at`, or NONE."""
     if request.is_word(at, b"ifeq"):
         return IFEQ
     if request.is_word(at, b"ifne"):
@@ -138,7 +138,7 @@ cdef int comparison(Request request, int at) noexcept nogil:
 
 
 cdef int _word(Request request, int at) noexcept nogil:
-    """Which word for a time to live, or condition, stands there; NONE: another."""
+    """The TTL option or condition named by argument `at`, or NONE."""
     if request.sizes[at] == 2:
         if request.is_word(at, b"ex"):
             return EX
@@ -157,13 +157,13 @@ cdef int _word(Request request, int at) noexcept nogil:
 
 
 cdef int expiry_word(Request request, int at) noexcept nogil:
-    """Which word for a time to live stands there, PERSIST among them; NONE: another."""
+    """The TTL option, including PERSIST, named by argument `at`, or NONE."""
     cdef int word = _word(request, at)
     return word if word < NX and word != KEEPTTL else NONE
 
 
 cdef bint read_options(Request request, int at, bint of_set, Options* options) noexcept nogil:
-    """What stands from `at` on; False when the request is refused for it."""
+    """Parses the options from argument `at` on; False if the request is refused."""
     cdef int word
     options.ttl = options.condition = NONE
     options.amount = options.compared = 0
@@ -200,6 +200,6 @@ cdef bint read_options(Request request, int at, bint of_set, Options* options) n
 
 
 cdef void store_string(Request request, Key* key, int word) noexcept nogil:
-    """SET without options: the string that stands at `word`."""
+    """SET without options: stores argument `word`."""
     put_string(request, key, request.words[word], request.sizes[word])
     request.changed(key, c"$", b"set")

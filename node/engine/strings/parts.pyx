@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group string that change and return parts.
+"""String commands that change or return part of a value.
 
 Source: the pages of these commands; t_string.c of Redis 7.2 for the order of checks.
 """
@@ -16,7 +16,7 @@ from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, READONLY, RO, RW, 
 
 
 cdef bint _fits(Request request, int64_t size) noexcept nogil:
-    """Whether a string may become so long; False when the request is refused for it."""
+    """Whether a string may grow to this size; if not, refuses the request."""
     if 0 <= size <= longest_string(request):
         return True
     request.refuse(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")

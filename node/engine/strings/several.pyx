@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group string on several keys. Replicas are told MSETEX as SETs, which all versions know.
+"""Multi-key string commands. MSETEX is propagated as SETs, which all versions know.
 
 Source: the pages of these commands, and the running servers.
 """
@@ -60,7 +60,7 @@ cdef int msetnx(Request request) noexcept nogil:
 
 
 cdef void _set_one(Request request, int word, bint keeps, int64_t deadline_ms) noexcept nogil:
-    """For MSETEX the key that stands there."""
+    """Sets one key of MSETEX: the one in argument `word`."""
     cdef Key key
     cdef int64_t kept_ms = 0
     if request.find(&key, word) and keeps and key.record[0] & TIMED:

@@ -8,7 +8,7 @@ from node.engine.request cimport Key, Request
 cdef struct Text:
     const char* start
     size_t size
-    char[20] digits  # of an integer, for `start` to lead to
+    char[20] digits  # space for an integer's text; `start` then points here
 
 
 cdef bint is_string(const char* record) noexcept nogil

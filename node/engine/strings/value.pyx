@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Strings: where their bytes are, how they are stored, and how a part of them is changed.
+"""Strings: reading, storing and editing them.
 
-One that was set to the canonical form of an integer is kept as that. Up to STRING_BYTES_MAX bytes are in the record; a longer one is a
-value of its own (big.pyx).
+A string set to the canonical form of an integer is stored as an integer. Up to STRING_BYTES_MAX bytes are
+stored in the record; a longer string is a separate value (big.pyx).
 """
 
 from libc.stdint cimport INT64_MAX, int64_t
@@ -26,7 +26,7 @@ cdef bint is_string(const char* record) noexcept nogil:
 
 
 cdef bint string_at(const char* record, Text* text) noexcept nogil:
-    """The string of a record, which holds until that changes; False for a value of another type."""
+    """Gets a record's string, valid until the record changes; False for a value of another type."""
     cdef int kind = record[0] & KIND
     if kind == STRING:
         text.start, text.size = value_of(record), value_bytes(record)
@@ -50,17 +50,17 @@ cdef int _look_at(Request request, Key* key, bint is_there, Text* text) noexcept
 
 
 cdef int read_string(Request request, Key* key, int word, Text* text) noexcept nogil:
-    """The string whose key stands at `word`, for reading: FOUND, MISSING (and empty), or REFUSED for one of another type."""
+    """Reads the string at the key in argument `word`: FOUND, MISSING (empty), or REFUSED for another type."""
     return _look_at(request, key, request.read(key, word), text)
 
 
 cdef int find_string(Request request, Key* key, int word, Text* text) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_string`, for write commands: counts neither a hit nor a miss."""
     return _look_at(request, key, request.find(key, word), text)
 
 
 cdef int64_t longest_string(Request request) noexcept nogil:
-    """How long a string may become; what the primary has accepted is never refused."""
+    """The maximum length of a string. What the primary has accepted is never refused."""
     return INT64_MAX if request.obeys else request.db.small.string_bytes
 
 
@@ -68,7 +68,7 @@ cdef int64_t longest_string(Request request) noexcept nogil:
 
 
 cdef void put_string(Request request, Key* key, const char* text, size_t size) noexcept nogil:
-    """Stores a string as SET does, for a key that was looked for."""
+    """Stores a string at a looked-up key, as SET does."""
     cdef int64_t number
     if parse_integer(text, size, &number):
         request.put(key, INTEGER, &number, 8)
@@ -77,7 +77,7 @@ cdef void put_string(Request request, Key* key, const char* text, size_t size) n
 
 
 cdef void put_bytes(Request request, Key* key, const char* text, size_t size) noexcept nogil:
-    """The same of what was computed: it is not an integer then, even where it reads as one."""
+    """Like `put_string`, for computed strings: never uses the integer encoding."""
     if size <= STRING_BYTES_MAX:
         request.put(key, STRING, text, size)
     else:
@@ -86,7 +86,7 @@ cdef void put_bytes(Request request, Key* key, const char* text, size_t size) no
 
 
 cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:
-    """Makes the string at a key this integer; a deadline stays."""
+    """Sets a key to an integer and keeps its deadline."""
     if key.record == NULL:
         request.put(key, INTEGER, &value, 8)
     elif key.record[0] & KIND == INTEGER:
@@ -96,7 +96,7 @@ cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:
 
 
 cdef void keep_bytes(Request request, Key* key, const char* text, size_t size) noexcept nogil:
-    """Makes the string at a key this short one; a deadline stays."""
+    """Sets a key to a short string and keeps its deadline."""
     memcpy(edit_string(request, key, size), text, size)
     if key.record[0] & KIND == STRING:
         key.record[0] &= ~EDITED
@@ -108,8 +108,8 @@ cdef void _replace(Key* key, char* record) noexcept nogil:
 
 
 cdef char* edit_string(Request request, Key* key, size_t size) noexcept nogil:
-    """The bytes of the string at a key, to be changed at once; a deadline stays. From here on it has `size` bytes: it is cut off,
-    or there are zeros behind what it had. Where no key is, one comes to be.
+    """Resizes a key's string to `size` bytes and returns them, for the caller to change at once. The string
+    is truncated or padded with zeros, and keeps its deadline. A missing key is created.
     """
     cdef Text text
     cdef char* record
