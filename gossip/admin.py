@@ -1,7 +1,7 @@
-"""The operator's orders: what the CLUSTER subcommands ask of the core.
+"""Administrative commands: the core's side of the CLUSTER subcommands.
 
-Each raises ClusterError, with the text Redis replies, when it cannot be carried out, and has then changed
-nothing. What an order changes is saved, and told to other nodes by heartbeats as everything else.
+A command that cannot be carried out changes nothing and raises ClusterError with Redis's error text. Changes
+are saved, and reach other nodes through heartbeats like everything else.
 
 Source: the pages of the CLUSTER subcommands.
 """
@@ -26,9 +26,9 @@ from gossip.state import random_node_id
 
 CONCLUDE_AFTER_MS = 5
 CONCLUDE_LATEST_MS = 100
-"""Who moves slot by slot gives the next order within milliseconds: what follows for peers, replicas and
-requests is drawn once for all of a row. A row has ended after a pause of four times the longer of its last
-two; so who comes next, and compares what nodes say, finds that they agree.
+"""A tool that moves slots one by one sends its commands milliseconds apart, so we update peers, replicas and
+routing once per batch. A batch ends after a pause four times as long as the longer of its last two intervals.
+So the next tool that compares the nodes' views finds that they agree.
 """
 
 
@@ -42,7 +42,7 @@ class SlotAction(Enum):
 
 
 class FailoverMode(Enum):
-    """How CLUSTER FAILOVER goes about it; see `gossip.failover`."""
+    """The variants of CLUSTER FAILOVER; see `gossip.failover`."""
 
     NORMAL = "NORMAL"
     FORCE = "FORCE"
@@ -67,15 +67,15 @@ class Admin:
         self._roles = roles
         self._manual = manual
         self._candidate = candidate
-        self.concluded = True  # whether all has been drawn that follows from orders about slots
-        self._row_ms = 0  # when the first order came of those from which it has not
-        self._ordered_ms = 0  # when the last did
-        self._since_ms = 0  # between the last two of a row
+        self.concluded = True  # whether all consequences of slot commands have been applied
+        self._row_ms = 0  # start of the current batch of slot commands
+        self._ordered_ms = 0  # time of the last slot command
+        self._since_ms = 0  # interval between the batch's last two commands
         self._pause_ms = CONCLUDE_AFTER_MS
-        self._taken = False  # whether slots have become ours that others have not been told of
+        self._taken = False  # whether we have gained slots and not announced them yet
 
     def member(self, node_id: NodeId) -> Member:
-        """Raises ClusterError for a node not known."""
+        """Raises ClusterError for an unknown node."""
         member = self._ctx.state.members.get(node_id)
         if member is None:
             raise ClusterError(f"Unknown node {node_id}")
@@ -128,7 +128,7 @@ class Admin:
         return distinct
 
     def _refuse(self, named: list[int], refused: SlotSet, why: str) -> None:
-        """Raises ClusterError for the first slot that is refused, or named again."""
+        """Raises ClusterError for the first slot that is refused or repeated."""
         seen: set[int] = set()
         for slot in named:
             if slot in refused:
@@ -153,20 +153,20 @@ class Admin:
         told: bool = False,
         synced: bool = True,
     ) -> bool:
-        """Whether our replicas are to hear of it; others do, if an owner has changed.
+        """Returns whether to propagate the command to our replicas. Other nodes learn only of a new owner.
 
-        `told`: our primary has the order, and tells us; it has looked whether it makes sense.
+        `told`: our primary has already validated the command and propagated it to us.
 
-        `synced`: who owns the slot is on disk before others hear of it, which they do at once. Without, as
-        for those who move slot by slot, it is written before, so a killed process does not undo it, and
-        synced soon after; and what follows is done for many slots at a time (`conclude`).
+        `synced`: the slot's owner is synced to disk and then announced at once. Otherwise, as for tools that
+        move slot by slot, the owner is written before it is announced (so it survives a killed process) and
+        synced soon after, and the consequences are applied to many slots at a time (`conclude`).
         """
         peer = self.check_set_slot(slot, action, node_id, told=told)
         ctx, state = self._ctx, self._ctx.state
         if synced and action is SlotAction.NODE:
-            # Once one side has let go of a slot, only the other's disk knows who has it.
+            # Once one side has given up a slot, only the other side's disk records its owner.
             ctx.save(fsync=True)
-        # One of them may hear last that a slot which has left us was to leave.
+        # The last thing a replica heard of a slot that has left us may be that it is still migrating.
         concerns_shard = slot in state.given
         if not self._would_change(slot, action, peer):
             return concerns_shard
@@ -191,7 +191,7 @@ class Admin:
         return concerns_shard or action is not SlotAction.NODE
 
     def _would_change(self, slot: int, action: SlotAction, peer: Member | None) -> bool:
-        """Most that are told of a new owner have heard it from that one already."""
+        """Most nodes that get SETSLOT NODE have already heard the new owner's claim."""
         state = self._ctx.state
         match action:
             case SlotAction.STABLE:
@@ -209,7 +209,7 @@ class Admin:
     def check_set_slot(
         self, slot: int, action: SlotAction, node_id: NodeId = "", *, told: bool = False
     ) -> Member | None:
-        """The member named, None for STABLE. Raises ClusterError for what `set_slot` would refuse."""
+        """The named member, or None for STABLE. Raises ClusterError if `set_slot` would refuse."""
         ctx = self._ctx
         if ctx.me.is_replica and not told:
             raise ClusterError("Please use SETSLOT only with masters.")
@@ -245,7 +245,7 @@ class Admin:
     def _hand_over(self, slot: int, owner: Member, *, tell_at_once: bool) -> None:
         """CLUSTER SETSLOT NODE: end a migration here, or the import of a slot that is ours from now on.
 
-        A replica does the same for its primary, and leaves it to that to take a new epoch and tell others.
+        A replica does the same on behalf of its primary, but leaves the new epoch and its broadcast to it.
         """
         ctx = self._ctx
         state, me = ctx.state, ctx.me
@@ -267,10 +267,10 @@ class Admin:
                 self._claim(slot, tell_at_once=tell_at_once)
 
     def _claim(self, slot: int, *, tell_at_once: bool) -> None:
-        """We have imported the slot, and it is ours: take an epoch above that of its last owner."""
+        """Claim an imported slot: take an epoch above its previous owner's."""
         if self._epochs.bump():
             self._ctx.log(LogLevel.NOTICE, f"configEpoch updated after importing slot {slot}")
-            tell_at_once = True  # our replicas cannot take over with a claim older than the slot's last
+            tell_at_once = True  # our replicas cannot take over with a claim older than the slot's last claim
         if tell_at_once:
             self._speaker.broadcast_pong()
         else:
@@ -280,7 +280,7 @@ class Admin:
         now_ms = self._ctx.now_ms
         since_ms, self._ordered_ms = now_ms - self._ordered_ms, now_ms
         if since_ms > CONCLUDE_LATEST_MS // 2:
-            since_ms = 0  # the first of a row
+            since_ms = 0  # the first command of a batch
         self._pause_ms = max(4 * since_ms, 4 * self._since_ms, CONCLUDE_AFTER_MS)
         self._since_ms = since_ms
         if self.concluded:
@@ -289,7 +289,7 @@ class Admin:
             self._ctx.timers.at(Duty.SLOTS, now_ms + self._pause_ms)
 
     def conclude(self) -> None:
-        """Draw what follows from a row of orders about slots, if it has ended, and tell others of ours."""
+        """If the batch of slot commands has ended, apply its consequences and announce our new slots."""
         due_ms = min(self._ordered_ms + self._pause_ms, self._row_ms + CONCLUDE_LATEST_MS)
         if self.concluded:
             return
@@ -299,7 +299,7 @@ class Admin:
             self.conclude_now()
 
     def conclude_now(self) -> None:
-        """The same without waiting for its end."""
+        """Like `conclude`, but without waiting for the batch to end."""
         self.concluded = True
         self._ctx.recheck()
         if self._taken:
@@ -307,13 +307,12 @@ class Admin:
             self._speaker.broadcast_pong()
 
     def adopt_keys(self, slots: SlotSet) -> None:
-        """Keys were loaded at start: make the configuration agree with them.
+        """Make the configuration agree with the keys loaded at start.
 
-        A slot with keys and no owner becomes ours. Keys of a slot that we gave to another node, which the
-        files still had, are old, and are deleted unless that one has lost them. In any other
-        slot of another node nobody can know how they came here: it is marked as importing, as Redis 7 does,
-        so that nothing is lost and tools see the problem; Valkey deletes them. A replica's keys are its
-        primary's business.
+        A slot with keys and no owner becomes ours. If the files still had keys of a slot that we gave to
+        another node, those keys are stale, and are deleted unless that node has lost them. Keys in any other
+        slot of another node are unexplained. That slot is marked as importing, as in Redis 7, so that nothing
+        is lost and tools see the problem; Valkey deletes such keys. A replica leaves all this to its primary.
         """
         ctx = self._ctx
         if ctx.me.is_replica:
@@ -324,7 +323,7 @@ class Admin:
         self.keep_keys(unexplained - old)
 
     def keep_keys(self, slots: SlotSet) -> None:
-        """Keys of these slots are here, and may be nowhere else."""
+        """Keep the keys of these slots, which may exist nowhere else: take or import each slot."""
         ctx = self._ctx
         for slot in slots:
             owner = ctx.state.owner(slot)
@@ -365,7 +364,7 @@ class Admin:
             ctx.recheck()
 
     def _leave_shard(self) -> None:
-        """The data go with it: they are the shard's."""
+        """Also flushes the data, which belongs to the shard."""
         self._candidate.reset()
         self._manual.reset()
         self._roles.step_up()
@@ -395,7 +394,7 @@ class Admin:
             self._manual.start(may_ask=False)
 
     def reset(self, *, hard: bool) -> None:
-        """Leave the cluster; with `hard`, under a new name and with all epochs at 0."""
+        """Leave the cluster; with `hard`, also take a new id and reset all epochs to 0."""
         ctx = self._ctx
         state, me = ctx.state, ctx.me
         if me.is_primary and ctx.host.has_keys():

@@ -1,44 +1,44 @@
-"""Who owns which slot: roles and claims in what members say of themselves, and corrections of stale ones.
+"""Slot ownership: the roles and claims in members' heartbeats, and the correction of stale claims.
 
-Every heartbeat claims slots under its sender's config epoch (a replica repeats its primary's claim, which
-binds nobody). We rebind a claimed slot when it has no owner, when its owner stopped claiming it, or when
-the claim's epoch is greater than the owner's. Slots we are importing stay as they are: an operator is at
-work there. But when the other side of an open slot fails over, the slot goes on being open towards the one
-that has taken its place, which may claim it. A replica has open slots only as far as its primary tells it,
-and believes claims to them as to any.
+Every heartbeat claims slots under its sender's config epoch (a replica repeats its primary's claim, which is
+not binding). We rebind a claimed slot when it has no owner, when its owner stopped claiming it, or when the
+claim's epoch is greater than the owner's. Slots we are importing stay as they are, because an operator is
+moving them. But when the other side of an open slot fails over, the slot stays open towards the successor,
+which may claim it. A replica knows only the open slots that its primary propagates, and treats claims to them
+like any other claim.
 
-When the claim takes the last slot of the shard we are in, a fail-over has happened or the slots have moved,
-and we become a replica of the claimer: that is how an old primary comes back, and how the other replicas of
-a failed primary find the new one. If both have happened while we were away, and the slots that moved are the
-last that we hear of, it is still our shard's new primary that we follow.
+When a claim takes our shard's last slot, a fail-over has happened or the slots have moved, and we become a
+replica of the claimer. That is how an old primary rejoins, and how the other replicas of a failed primary
+find the new one. If both happened while we were away, we follow our shard's new primary, even if we hear of
+the moved slots last.
 
-A claim tells who serves a slot, and not who has its keys. So when a slot is lost, its keys are deleted only
-if the claimer must have them: it was getting them by an atomic migration, which claims nothing before it has
-all. When only nodes.conf says so, after a restart, that may be an old one, and the slot may have come back
-since: then the keys are compared with the claimer's. Any others stay, out of the reach of clients, until an
-operator puts them where they belong; nor do we become a replica of another shard while we have such keys,
-since its data would replace them.
+A claim says who serves a slot, not who has its keys. So we delete a lost slot's keys only if the claimer must
+have them: it received them by an atomic migration, which claims nothing until it has all keys. After a
+restart, only nodes.conf records that migration. The file may be old and the slot may have come back since, so
+the keys are first compared with the claimer's. All other keys stay, hidden from clients, until an operator
+moves them to their owner. While we have such keys we do not become a replica of another shard, since its data
+would replace them.
 
-A slot that has just come to us may still be claimed by the member it came from, and under a greater epoch: it
-made itself one that we had not heard of, or a replica took its place, before it was told to let go. Its keys
-are here, and would be deleted. So we keep the slot and take an epoch above that claim. That is in nodes.conf,
-and our replicas know it too, so that it holds after restarts. Who has been cut off from the majority, or has
-just started, may have been replaced: it leaves the slot to the claimer, keeps the keys, and takes the slot
-back (`take_back`) when it is certain that it was not. (Redis and Valkey give the slot back, and its keys are
-lost.)
+A slot that has just come to us may still be claimed by its source, under a greater epoch: before the source
+was told to give the slot up, it took an epoch unknown to us, or a replica replaced it. The slot's keys are
+here and would be deleted, so we keep the slot and take an epoch above that claim. This survives restarts: it
+is in nodes.conf, and our replicas know it too. A node that was cut off from the majority, or has just
+started, may have been replaced. It leaves the slot to the claimer, keeps the keys, and takes the slot back
+(`take_back`) once it is certain that it was not replaced. (Redis and Valkey give the slot back and lose its
+keys.)
 
-Two claims may have one epoch: we have finished an import and died before anybody heard of our new epoch, and
-our replica was elected in the same. It was our replica until now, so it came after us, and gets the slots.
+Two claims may have the same epoch: we finished an import and died before anybody heard of our new epoch, and
+our replica was elected in that epoch. It was our replica until now, so its claim is later and gets the slots.
 
-Who claims slots that are known here to belong to another node under a greater epoch gets an UPDATE about
-that node. So a node that was away learns the truth from whomever it reaches, even if the new owner cannot
-reach it.
+If a node claims slots that we know to belong to another node under a greater epoch, we send it an UPDATE
+about that owner. So a node that was away learns the truth from any node it reaches, even if the new owner
+cannot reach it.
 
 A primary that calls itself a replica has given up its slots. If it follows a node of its own shard, that node
-took them over, and we move them without waiting for the new primary's own word: clients see no gap.
+took them over, and we move them without waiting for the new primary's claim, so clients see no gap.
 
 Source: the Redis cluster specification, "Hash slots configuration propagation" and "UPDATE messages"; for
-fail-overs in the midst of a move, Valkey 8.
+fail-overs during a slot migration, Valkey 8.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class Claims:
     # roles
 
     def learn_role(self, sender: Member, header: Header) -> None:
-        """Take over what a heartbeat says of its sender's role."""
+        """Update the sender's role from its heartbeat."""
         ctx = self._ctx
         if not header.replica_of:
             if not sender.is_primary:
@@ -100,7 +100,7 @@ class Claims:
             ctx.recheck()
 
     def _step_down(self, sender: Member, primary: Member | None, header: Header) -> bool:
-        """A node that was not a replica calls itself one; False when that is old news."""
+        """Handle a node that now calls itself a replica; False if the message is stale."""
         ctx = self._ctx
         shard_mate = primary is not None and (
             primary.primary is sender or primary.shard_id == sender.shard_id
@@ -118,7 +118,7 @@ class Claims:
         return True
 
     def _bequeath(self, former: Member, successor: Member | None, epoch: int) -> None:
-        """The slots of a primary that steps down go to the one it follows, or to nobody."""
+        """Give the slots of a primary that steps down to its successor, or unassign them."""
         ctx = self._ctx
         slots = former.slots
         if successor is None:
@@ -139,7 +139,7 @@ class Claims:
     # slots
 
     def compare(self, sender: Member, header: Header) -> None:
-        """Hold a heartbeat's claim against what we know: believe the newer, correct the older."""
+        """Compare a heartbeat's claim with our view: accept a newer claim, correct an older one."""
         stands_for = sender if sender.is_primary else sender.primary
         if self._ctx.state.taken and sender.is_primary:
             self._settle_taken(sender, header.slots)
@@ -158,7 +158,7 @@ class Claims:
                 self._speaker.update(sender.link, owner)
 
     def updated(self, message: Update) -> None:
-        """A member corrects our picture of a node."""
+        """Handle an UPDATE, which corrects our view of a node."""
         ctx = self._ctx
         about = ctx.state.members.get(message.node)
         if about is None or about.handshake or about.config_epoch >= message.config_epoch:
@@ -174,7 +174,7 @@ class Claims:
         self.rebind(about, message.config_epoch, message.slots)
 
     def rebind(self, claimer: Member, epoch: int, claimed: SlotSet) -> None:
-        """Give the claimer the slots that its epoch entitles it to, and draw the consequences for us."""
+        """Give the claimer the slots that its epoch entitles it to, and apply the consequences for us."""
         ctx = self._ctx
         state = ctx.state
         assert not claimer.myself
@@ -194,15 +194,15 @@ class Claims:
             state.assign(gained, claimer)
             state.keep(stranded)
             if stranded or state.taken:
-                ctx.save()  # a line for a slot does not say these
+                ctx.save()  # a per-slot line cannot record these
             else:
-                ctx.save_slots(gained)  # should it be lost, the next heartbeat tells it again
+                ctx.save_slots(gained)  # if this is lost, the next heartbeat repeats the claim
             ctx.recheck()
         self._redirect_open_slots(claimer, epoch, gained, from_us)
         self._consequences(claimer, claimed, from_us, stranded)
 
     def _stranded(self, claimer: Member, lost: SlotSet) -> SlotSet:
-        """Those of the slots that we, a primary, lose whose keys are here and may not be at the claimer."""
+        """The lost slots whose keys are here and may be missing on the claimer; empty on a replica."""
         ctx = self._ctx
         if ctx.me.is_replica:
             return NO_SLOTS
@@ -220,7 +220,7 @@ class Claims:
     # slots that came to us
 
     def _settle_taken(self, sender: Member, claimed: SlotSet) -> None:
-        """What it claims no more is ours beyond doubt; what our primary has let go of is not ours."""
+        """Drop from `taken` the slots that their source no longer claims, or that our primary gave up."""
         state = self._ctx.state
         ours = state.my_primary
         if ours is None:
@@ -236,7 +236,7 @@ class Claims:
             self._ctx.save_slots(settled)
 
     def _kept(self, claimer: Member, claimed: SlotSet) -> SlotSet:
-        """Those of our slots that the claimer does not know it has lost; we take an epoch to tell it."""
+        """The claimed slots that we keep because they moved here from the claimer; bumps our epoch."""
         ctx = self._ctx
         kept = NO_SLOTS
         for peer, slots in ctx.state.taken.items():
@@ -251,10 +251,10 @@ class Claims:
         return kept
 
     def take_back(self) -> None:
-        """Slots that came to our shard, and that we had to leave to the one they came from.
+        """Take back slots that came to our shard but that we had to leave to their source.
 
-        Those without keys are not worth a dispute, as its files may have brought back some; but it may have
-        let go of them by now.
+        Slots without keys here are not worth a dispute, as the source's files may have restored some keys.
+        We take them only if the source has given them up by now.
         """
         ctx, state = self._ctx, self._ctx.state
         if not ctx.me.is_primary or ctx.epoch_held or not self._health.in_touch:
@@ -273,14 +273,14 @@ class Claims:
                 self._speaker.broadcast_pong()
 
     def _reserved(self, claimer: Member) -> SlotSet:
-        """Slots that we import and that the claimer has no business with."""
+        """The slots that we are importing from a shard other than the claimer's."""
         state = self._ctx.state
         if state.me.is_replica or not state.importing:
             return NO_SLOTS
         return SlotSet(slot for slot, peer in state.importing.items() if not same_shard(peer, claimer))
 
     def _redirect_open_slots(self, claimer: Member, epoch: int, gained: SlotSet, from_us: SlotSet) -> None:
-        """The other side of an open slot has failed over to the claimer; for a replica: the move is over."""
+        """Point open slots at the claimer if their peer failed over to it; close those whose move is over."""
         state = self._ctx.state
         for slot, peer in list(state.migrating.items()):
             if slot in from_us and state.me.is_replica and not same_shard(state.me, claimer):
@@ -326,7 +326,7 @@ class Claims:
                 ctx.local.append(OldKeysFound(unproven))
             if gone := gone - unproven:
                 ctx.local.append(SlotsLost(gone))
-            if stranded and not same_shard(claimer, me):  # whom we are about to follow
+            if stranded and not same_shard(claimer, me):  # we are about to follow a claimer of our shard
                 self._say_stranded(claimer, stranded)
         self.leave_sub_replica()
 
@@ -342,8 +342,8 @@ class Claims:
             ctx.log(LogLevel.WARNING, f"{text}: `ctl cluster fix` brings them to it.")
 
     def _may_follow(self, successor: Member, gone: SlotSet) -> bool:
-        """Whether its data may replace ours: it is of our shard, or we have no keys but those of slots that
-        are `gone`. A replica leaves that to its primary, which may still have to tell it that keys have left.
+        """Whether the successor's data may replace ours: it is in our shard, or all our keys are in slots
+        that are `gone`. A replica leaves the latter to its primary, which may not have propagated the move.
         """
         ctx = self._ctx
         if same_shard(successor, ctx.me) or not ctx.host.has_keys():
@@ -351,15 +351,13 @@ class Claims:
         return ctx.me.is_primary and not any(map(ctx.host.count_keys_in_slot, SlotSet.all() - gone))
 
     def _new_primary(self, claimer: Member) -> Member:
-        """Whom to follow after the claimer took our last slot: the primary that our shard has, if it has one
-        with slots.
-        """
+        """The node to follow after losing our last slot: our shard's primary with slots, else the claimer."""
         me = self._ctx.me
         successors = [m for m in self._ctx.state.voters() if not m.myself and same_shard(m, me)]
         return max(successors, key=lambda member: member.config_epoch, default=claimer)
 
     def leave_sub_replica(self) -> None:
-        """Our primary has become a replica itself: follow its primary, unless that is us."""
+        """If our primary has become a replica itself, follow its primary, unless that is us."""
         ctx = self._ctx
         primary = ctx.me.primary
         above = primary.primary if primary is not None else None

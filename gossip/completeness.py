@@ -1,19 +1,19 @@
 """Which replicas are certain to have every write that was confirmed (`min-replicas-to-acknowledge`).
 
-Where a primary answers a write once N of its R replicas have it, any R - N + 1 of them include one that has
-it. So a replica that has at least as much as R - N others lacks nothing that was confirmed, and may take the
-primary's place; any other may not, however long its shard stays without a primary. With N = R, as with a
-single replica, each may, and nobody needs to be asked.
+If a primary answers a write once N of its R replicas have it, any R - N + 1 replicas include one that has the
+write. So a replica that has at least as much data as R - N others lacks no confirmed write, and may replace
+the primary. No other replica may, however long the shard stays without a primary. With N = R, as with a
+single replica, every replica qualifies without asking the others.
 
-*As much* is compared by `Position`. Two that have the same history compare their offsets. Of two histories
-the one that a later election began holds all that was confirmed in the earlier one, by this very rule; what
-more the earlier one has was never confirmed. A node that has restarted does not know which election its data
-are from until it has a primary's stream again, and no one can be said to have as much as it.
+Replicas compare their data by `Position`. With the same history, they compare offsets. Otherwise the history
+started by the later election holds every write confirmed in the earlier one, by this same rule; anything else
+in the earlier one was never confirmed. A restarted node does not know which election its data comes from
+until it receives a primary's stream again, so no replica counts as having as much as that node.
 
-What a replica says of itself must hold until the election is over. So it acknowledges nothing while its
-primary counts as failed, and the candidate tells the others of the failure before it asks how far they are.
+A replica's reported position must hold until the election is over. So a replica acknowledges nothing while
+its primary is marked failed, and the candidate reports the failure to the others before asking for positions.
 
-After the same thought as Raft's up-to-date logs: https://raft.github.io/raft.pdf, 5.4.1.
+The idea is the same as Raft's up-to-date logs: https://raft.github.io/raft.pdf, 5.4.1.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from gossip.settings import Host, StreamState
 
 @dataclass(slots=True)
 class OwnPosition:
-    """Keeps in mind in whose reign the history of our data began."""
+    """Remembers the config epoch in which our replication history started."""
 
     _epoch: int = 0
     _history: int = 0
 
     def update(self, me: Member, host: Host) -> Position:
-        """To be called before our primary changes, and whenever the position is wanted."""
+        """Call this before our primary changes, and whenever the position is needed."""
         history = host.history()
         knows = me.is_primary or host.stream() is StreamState.UP
         if history != self._history or (knows and not self._epoch):
@@ -45,8 +45,8 @@ class OwnPosition:
 
 
 def is_complete(mine: Position, others: Iterable[Position], replicas: int, must_acknowledge: int) -> bool:
-    """Whether one of so many `replicas`, which is at `mine`, has every confirmed write; `others` are those
-    that told where they are since the primary failed.
+    """Whether the replica at position `mine`, one of `replicas` in total, has every confirmed write. `others`
+    are the positions that its siblings reported after the primary failed.
     """
     covered = sum(mine.covers(other) for other in others)
     return covered + 1 > replicas - must_acknowledge

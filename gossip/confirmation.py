@@ -1,27 +1,25 @@
-"""A primary that was away does not trust itself: it serves again when a majority has answered it.
+"""A primary that was away serves again only after a majority has confirmed it.
 
-A process can stop for a long time without noticing: SIGSTOP, a suspended laptop, a hypervisor that
-schedules others. When it runs again, requests wait in its sockets, and by its own tables it is the primary;
-but if it was away for longer than the node time-out, a replica may have been elected, and every write it
-acknowledges would be lost. Redis and Valkey acknowledge them. So when the core notices that its own time
-has a gap longer than the node time-out, a primary's state is not ok from that moment (`Down.PAUSED`),
-before any socket is served. The same holds at start for a primary that comes back with slots from its file
-(`Down.REJOINING`).
+A process can stop for a long time without noticing: SIGSTOP, a suspended laptop, a busy hypervisor. When it
+resumes, requests wait in its sockets and its own tables still say that it is the primary. But after a pause
+longer than the node time-out a replica may have been elected, and every write the old primary acknowledges
+would be lost. Redis and Valkey acknowledge those writes. Here, when the core sees a gap in its own time
+longer than the node time-out, a primary stops being ok (`Down.PAUSED`) before any socket is served. The same
+holds at start for a primary that loads slots from its file (`Down.REJOINING`).
 
-It then asks every voting primary by a PING and serves again when, itself included, a majority of them has
-answered it. What counts as an answer:
-- It is a PONG to a PING sent after the gap. A link keeps order, so those due from before are counted off.
-- Its gossip does not call us failing. (Shoal nodes tell a failed receiver so; redis-server tells a
-  suspected one.) Such a peer is asked again every ASK_AGAIN_MS: it changes its mind when it hears from us,
-  or when twice the node time-out has shown that nobody replaced us.
-- If its current epoch is greater than ours was before the gap, an election has taken place somewhere, and its
-  outcome may still be on its way to us: we wait for the rejoin delay on top.
+The primary then sends a PING to every voting primary, and serves again when a majority, itself included, has
+answered. The rules for an answer:
+- It is a PONG to a PING sent after the gap. A link keeps order, so PONGs to earlier PINGs are skipped.
+- Its gossip does not flag us as failing. (Shoal nodes report this to a failed receiver, redis-server to a
+  suspected one.) A peer that flags us is asked again every ASK_AGAIN_MS. It clears the flag when it hears
+  from us, or when nobody has replaced us within twice the node time-out.
+- If its current epoch is greater than ours was before the gap, an election has taken place somewhere and we
+  may not have the result yet. We then also wait for the rejoin delay.
 
-A majority that has not voted up to an epoch leaves none that could have elected our replica in it. If we were
-replaced, the claim of the new primary, or an UPDATE from anyone, makes us its replica meanwhile.
+If a majority has not voted up to some epoch, no majority can have elected our replica in that epoch. If we
+were replaced, the new primary's claim, or an UPDATE from any node, makes us its replica in the meantime.
 
-The gap is no evidence against others either: what we waited for from them gets its time again
-(`Detector.shift`).
+The gap is no evidence against other nodes either: their pending time-outs are extended (`Detector.shift`).
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ ASK_AGAIN_MS = 100
 
 
 class Confirmation:
-    """`active` while we wait to be confirmed; `paused` tells a gap from a start."""
+    """`active` while we wait to be confirmed; `paused` distinguishes a pause from a start."""
 
     def __init__(self, ctx: Context, speaker: Speaker) -> None:
         self._ctx = ctx
@@ -51,7 +49,7 @@ class Confirmation:
         self._stale_pongs: dict[LinkId, int] = {}
 
     def begin(self, *, paused: bool) -> None:
-        """Distrust ourselves from now on, if we are a voting primary among others."""
+        """Start waiting for confirmation, if we are one of several voting primaries."""
         ctx = self._ctx
         if not ctx.me.votes or ctx.state.size < 2:
             return
@@ -87,7 +85,7 @@ class Confirmation:
         self.proceed()
 
     def proceed(self) -> None:
-        """See whether we are confirmed, and ask those again who doubted us."""
+        """Check whether we are confirmed, and ping again the peers that flagged us."""
         ctx = self._ctx
         if not self.active:
             return

@@ -1,8 +1,8 @@
 """What all parts of the core share: the state, the time, and what has been decided so far.
 
-An input of the core sets `now_ms`, and its parts then change the state and note what shall follow from that:
-effects, a save, a new look at the cluster's state. Nothing is carried out meanwhile; `take` hands the batch
-over, in the order `gossip.effects` promises.
+Each input to the core sets `now_ms`. The core's parts then change the state and record what must follow:
+effects, a save, a recheck of the cluster state. Nothing is executed meanwhile; `take` returns the batch in
+the order that `gossip.effects` promises.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from gossip.timers import Timers
 
 
 class Duty(Enum):
-    """What the core has to do at times of its own, beside looking at single members."""
+    """The core's own timed tasks, besides the checks of individual members."""
 
-    __hash__ = object.__hash__  # that of Enum is a function in Python, and timers ask for it all the time
+    __hash__ = object.__hash__  # Enum's hash is a Python function, and the timers call it constantly
 
-    ALIVE = "alive"  # notice a gap in our own time
+    ALIVE = "alive"  # detect that this process was paused
     RANDOM_PING = "random ping"
     HEALTH = "health"
     QUORUM = "quorum"
     CONFIRM = "confirm"
-    SLOTS = "slots"  # draw the conclusions of orders about single ones
+    SLOTS = "slots"  # finish a batch of single-slot commands
     ELECTION = "election"
     VOTE = "vote"
     MANUAL_FAILOVER = "manual failover"
@@ -45,9 +45,9 @@ class Duty(Enum):
 class ManualFailoverState:
     """A manual fail-over in progress; see `gossip.failover`.
 
-    `paused` and `replica` are set on the primary that holds writes back, `primary_offset` on the replica once
-    it knows what to catch up with, `asked_ms` when it last sent MFSTART; `may_ask`: the replica may ask for
-    votes although its primary is well.
+    On the primary, `paused` and `replica` are set while it pauses writes. On the replica, `primary_offset` is
+    the offset to catch up with, once known; `asked_ms` is when it last sent MFSTART; and `may_ask` lets it
+    ask for votes although its primary is healthy.
     """
 
     end_ms: int = 0
@@ -71,7 +71,7 @@ class Context:
     now_ms: int
     run: int
     ok: bool = False
-    served_ms: int = 0  # as a primary that was ok, last; 0: never. While it is ok, that is now.
+    served_ms: int = 0  # when we were last a primary in state ok; 0: never. While ok, read it as now.
     manual: ManualFailoverState = field(default_factory=ManualFailoverState)
     timers: Timers[Member | Duty] = field(default_factory=Timers)
     links: dict[LinkId, Link] = field(default_factory=dict)
@@ -86,7 +86,7 @@ class Context:
     slots_changed: list[Iterable[int]] = field(default_factory=list)
     recheck_wanted: bool = True
     epoch_held: bool = (
-        False  # our stamp stays: slots of ours may have another owner by now, with one above it
+        False  # freezes our config epoch: some of our slots may have a new owner with a greater one
     )
 
     own_position: OwnPosition = field(default_factory=OwnPosition)
@@ -97,7 +97,7 @@ class Context:
         self.me = self.state.me
 
     def position(self) -> Position:
-        """How far our data go."""
+        """The replication position of our data."""
         return self.own_position.update(self.me, self.host)
 
     def save(self, *, fsync: bool = False) -> None:
@@ -105,7 +105,7 @@ class Context:
         self.fsync_wanted |= fsync
 
     def save_slots(self, slots: Iterable[int]) -> None:
-        """Nothing but who owns these, or where they are open to, has changed."""
+        """Request a save when only these slots' owners or migration peers have changed."""
         self.slots_changed.append(slots)
 
     def recheck(self) -> None:

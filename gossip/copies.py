@@ -1,34 +1,34 @@
-"""Whether a node's id lives twice: copies, which must not take the place of the originals.
+"""Detects two processes with the same node id: a copy must not replace its original.
 
-People start a copy of a running node's files elsewhere, to get a staging system, or clone its machine. The
-copy has the id of its original, and its nodes.conf leads it to the other members. So it looks like a node
-that has moved, but for one thing: the original is still there. To see that, every process tells a random
-number in its headers, its *run*. (redis-server and Valkey tell none: there, other ports are another process.)
+People start a copy of a running node's files elsewhere to get a staging system, or they clone its machine.
+The copy has the original's id, and its nodes.conf leads it to the other members. It looks like a node that
+has moved, except that the original is still there. To detect that, every process sends a random number in its
+headers, its *run id* (`run`). redis-server and Valkey send none; for them, other ports mean another process.
 
-The members' side. Who speaks for a member on a new link, under another run than we know, is refused while
-the member
+The members' side. A peer may speak for a member on a new link with a run id other than the known one. We
+refuse that newcomer while the member
 
-- is there: it has answered on our link to it, or, when the newcomer has another address, its own link to us
-  is open; and it was heard within the node time-out;
-- is awaited: we have just started, and it has not answered yet where our nodes.conf has it. Copies may run
-  already when a cluster starts. An operator's MEET does not wait;
+- is alive: we heard from it within the node time-out, and either it has answered on our link to it, or the
+  newcomer has another address and the member's own link to us is open;
+- is awaited: we have just started, and it has not yet answered at its address in our nodes.conf. Copies may
+  already be running when a cluster starts. An operator's MEET does not wait;
 - is being replaced: it died after the newcomer was refused, and its replicas have newer data.
 
-A refused PING is answered by a PONG with a single gossip entry, about the receiver itself: there is the node
-with your id. No other entry has the flag MYSELF. Who tells no run gets no answer. What a refused one says
-is not taken in. Who was refused before, or came when the member was awaited, may be a copy all the same: if
-the member comes back to where it was within HOME_MS, it gets its place back.
+A refused PING gets a PONG with a single gossip entry, which gives the address of the node with the receiver's
+id. No other entry has the flag MYSELF. A peer without a run id gets no answer. Messages from a refused peer
+are ignored. An accepted newcomer may still be a copy if it was refused before, or arrived while the member
+was awaited. So the member gets its place back if it returns to its old address within HOME_MS.
 
-The newcomer's side. While more members refuse us than take us for who we are, we are *disputed*: we do not
-serve, follow no primary, acknowledge nothing, and ask again every ASK_AGAIN_MS. That is how a node moves
-whose old process lives on for a moment, or whose machine lost its power so lately that nobody has noticed.
-No member takes a dead one for alive for longer than the node time-out. So when as many as dispute us have
-refused us over a longer time, we are a copy: we close all links and neither speak nor listen any more, so as
-not to take the original's place on the day it dies. A restart, or CLUSTER RESET, begins anew.
+The newcomer's side. While more members refuse us than accept us, we are *disputed*: we do not serve, follow
+no primary, acknowledge nothing, and ask again every ASK_AGAIN_MS. This lets a node move while its old process
+lingers for a moment, or before anybody has noticed that its old machine lost power. No member considers a
+dead node alive for longer than the node time-out. So if enough members to dispute us have refused us for
+longer than that, we are a copy. We then close all links and neither send nor receive, so that we cannot
+replace the original on the day it dies. A restart or CLUSTER RESET starts over.
 
-Who hears of a copy only when its original has died takes it for the one that moved, and replicas look for
-their primary there. They would replace what was acknowledged by its old data, and not stand for election. So
-replicas get nothing from us as long as a single member says that the node with our id lives elsewhere.
+A node that first hears of a copy after the original has died assumes that the original moved, and replicas
+look for their primary at the copy. They would overwrite acknowledged writes with its stale data instead of
+standing for election. So we send replicas nothing while any member says that our id lives elsewhere.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ ASK_AGAIN_MS = 500
 HOME_MS = 600_000
 REPLACED_TIMEOUTS = 2
 REPLACED_MS_MIN = 10_000
-"""After so long a dead primary has been replaced, if it can be: so many node time-outs, or longer."""
+"""A dead primary is replaced, if at all, within REPLACED_TIMEOUTS node time-outs or this, if longer."""
 SEEN_MS = 3_600_000
 SEEN_MAX = 32
 
@@ -56,7 +56,7 @@ Place = tuple[str, int]
 
 
 class Sighting(NamedTuple):
-    """A copy of `node` that was refused; `port` is its first one for clients."""
+    """A refused copy of `node`; `port` is its first client port."""
 
     node: NodeId
     ip: str
@@ -65,8 +65,8 @@ class Sighting(NamedTuple):
 
 
 class Copies:
-    """`disputed` says that we may not act as a member, `is_copy` that we never will; `original` is where the
-    node with our id lives, while it does. `may_feed`: replicas may have our data.
+    """`disputed`: we may not act as a member. `is_copy`: we never will. `original` is the address of the node
+    with our id, while it is alive. `may_feed`: replicas may receive our data.
     """
 
     def __init__(self, ctx: Context, speaker: Speaker, links: Links) -> None:
@@ -74,13 +74,13 @@ class Copies:
         self._speaker = speaker
         self._links = links
         self._begun_ms = ctx.now_ms
-        self._rivals: dict[NodeId, int] = {}  # the run that was refused last, by whom it said to be
+        self._rivals: dict[NodeId, int] = {}  # the last refused run id, by the node id it claimed
         self._homes: dict[NodeId, tuple[Place, int]] = {}  # where members may come back to, and until when
         self._seen: dict[tuple[NodeId, str, int], Sighting] = {}
-        self._since_ms: dict[NodeId, int] = {}  # when members first said that the other one lives
-        self._witnesses: set[NodeId] = set()  # have said so for longer than the dead are taken for alive
-        self.refusals: dict[NodeId, GossipEntry] = {}  # by the members that refuse us: where they know our id
-        self.admitted = False  # some member has taken us for who we are
+        self._since_ms: dict[NodeId, int] = {}  # when each member first reported the original alive
+        self._witnesses: set[NodeId] = set()  # have reported it for longer than a dead node can seem alive
+        self.refusals: dict[NodeId, GossipEntry] = {}  # by refusing member: its gossip entry for our id
+        self.admitted = False  # some member has accepted us under our id
         self.disputed = False
         self.may_feed = True
         self.is_copy = False
@@ -89,9 +89,9 @@ class Copies:
     # the members' side
 
     def refuse(self, link: Link, member: Member, header: Header, kind: MessageType | None) -> bool:
-        """Whether the peer that names itself on a new inbound link is not this member; it is told so.
+        """Whether to refuse a peer that claims to be `member` on a new inbound link; notifies the peer.
 
-        `kind` is that of a heartbeat, None of another message.
+        `kind` is the type of a heartbeat, or None for any other message.
         """
         ctx = self._ctx
         place = (header.ip or link.peer_ip, header.bus_port)
@@ -109,7 +109,7 @@ class Copies:
         return False
 
     def lives_elsewhere(self, member: Member, place: Place, header: Header) -> bool:
-        """Whether the member is another process than the one that speaks for it at `place`."""
+        """Whether the member is a different process from the one that uses its id at address `place`."""
         ctx = self._ctx
         has_moved = place != (member.ip, member.bus_port)
         links = (member.link, member.inbound_link if has_moved else None)
@@ -119,11 +119,11 @@ class Copies:
             return False
         if not (runs and is_heard):
             return self._is_being_replaced(member, header)
-        if self._rivals.get(member.node_id) == header.run:  # it is not a node that ends while another begins
+        if self._rivals.get(member.node_id) == header.run:  # seen twice: not just an overlapping restart
             self.note(member, place[0], header.port)
         self._rivals[member.node_id] = header.run
         if member.ping_sent_ms == 0:
-            self._speaker.ping(member.link)  # if it has died in silence, that shows sooner
+            self._speaker.ping(member.link)  # detects a silent death sooner
         return True
 
     def _has_never_come(self, member: Member, place: Place) -> bool:
@@ -144,19 +144,19 @@ class Copies:
             return False
         ctx = self._ctx
         silent_ms = ctx.now_ms - member.data_received_ms
-        # A suspicion of ours is not enough: on a busy machine we may suspect the very one that takes over.
+        # Our own suspicion is not enough: on a busy machine we may suspect the replica that is taking over.
         able = bool(member.slots) and any(not replica.failed for replica in member.replicas)
         return able and silent_ms < max(REPLACED_TIMEOUTS * ctx.settings.node_timeout_ms, REPLACED_MS_MIN)
 
     def _answer(self, link: Link, member: Member, *, lives: bool) -> None:
-        """Tell the peer where the node with its id is, or (not `lives`) is awaited."""
+        """Send the peer the address at which the node with its id is alive or (not `lives`) awaited."""
         entry = gossip_entry(member)
         heard_s = self._ctx.now_ms // 1000 if lives else 0
         entry = entry._replace(flags=entry.flags | NodeFlag.MYSELF, pong_received_s=heard_s)
         self._speaker.send(link, Ping(self._speaker.header(), MessageType.PONG, (entry,), NO_EXTENSIONS))
 
     def note(self, member: Member, ip: str, port: int) -> None:
-        """Tell people of a copy."""
+        """Record and log a copy for the operator."""
         ctx = self._ctx
         key = (member.node_id, ip, port)
         if self.disputed:
@@ -178,7 +178,7 @@ class Copies:
     # the newcomer's side
 
     def refused(self, member: NodeId, entry: GossipEntry) -> None:
-        """A member says that the node with our id is another."""
+        """A member says that our id belongs to another node."""
         now_ms = self._ctx.now_ms
         self.refusals[member] = entry
         if not entry.pong_received_s:
@@ -188,7 +188,7 @@ class Copies:
         self._judge()
 
     def admit(self, member: NodeId) -> None:
-        """A member takes us for who we are."""
+        """A member accepts us under our id."""
         if not self.admitted:
             self.admitted = True
             self._ctx.recheck()
@@ -224,11 +224,11 @@ class Copies:
 
     @property
     def may_follow(self) -> bool:
-        """Whether a replica may get its primary's stream, and acknowledge it: it is one for certain."""
+        """Whether this replica may receive and acknowledge its primary's stream: it is accepted as itself."""
         return self.admitted and not self.disputed
 
     def proceed(self) -> None:
-        """Ask again those that refuse us."""
+        """Ping again the members that refuse us."""
         ctx = self._ctx
         if self.is_copy or not self.refusals:
             return
@@ -253,7 +253,7 @@ class Copies:
 
     @property
     def text(self) -> str:
-        """Why a copy refuses what it is asked for."""
+        """The error message with which a copy refuses requests."""
         return f"This node is a copy of the one at {self.original} and serves nobody, see its log"
 
     def check_is_none(self) -> None:
@@ -277,7 +277,7 @@ def is_refusal(ping: Ping) -> bool:
 
 
 def _is_same(member: Member, run: int, header: Header) -> bool:
-    """Whether a run that speaks for a member is the one that is told in a header."""
+    """Whether a header comes from the process with run id `run`; compares ports if a run id is missing."""
     if run and header.run:
         return run == header.run
     return (header.port, header.bus_port) == (member.port, member.bus_port)

@@ -1,27 +1,26 @@
 """The gossip core: what a node of the cluster knows, and what it does when something happens.
 
-The core is a state machine without input or output of its own. An adapter tells it what happened, and when;
-the core changes its state and notes effects; the adapter fetches them with `drain` and carries them out in
-order. `gossip.effects` says what each one asks for, and in which order they come.
+The core is a state machine without I/O. An adapter reports what happened and when, and the core changes its
+state and records effects. The adapter fetches them with `drain` and carries them out in order.
+`gossip.effects` describes each effect and their order.
 
     link = core.accepted(peer_ip, local_ip, now_ms)      a connection to our bus port
-    core.link_opened(link, now_ms) / link_failed(…)      what became of an OpenLink
-    core.receive(link, message, now_ms)                  a frame, decoded
+    core.link_opened(link, now_ms) / link_failed(…)      the result of an OpenLink
+    core.receive(link, message, now_ms)                  a decoded frame
     core.link_closed(link, now_ms) / bad_frame(…)        the end of a link
     core.tick(now_ms)                                    at `next_deadline_ms()` at the latest
-    core.meet(…), core.failover(…), …                    an operator's order
+    core.meet(…), core.failover(…), …                    an operator's command
     effects = core.drain()                               after every one of these
 
-Rules for the adapter. Times are Unix milliseconds and never run backwards. `drain` follows each input
-without anything in between, and its local effects are carried out without waiting: a PauseWrites, say, must
-hold before any client's command is run, because the offset it goes with has been read already. A Persist
-ends before what comes after it begins. Before serving clients after having waited, the adapter asks
-`woke_up`.
+Rules for the adapter. Times are Unix milliseconds and never run backwards. Call `drain` directly after each
+input, and carry out its local effects without waiting. For example, a PauseWrites must apply before any
+client command runs, because the core has already read the matching offset. A Persist finishes before the next
+effect starts. After any wait, call `woke_up` before serving clients.
 
-The parts, each a module with its theory on top: detector and presence (who is alive), handshake (who belongs,
-and where), copies (who only seems to), gossip_section (what others say), speaker (heartbeats written), claims
-(who owns what), epochs, election, failover, replica_migration, confirmation, data_loss and health (may we
-serve), admin (the operator). They share a `Context` and do not know the core.
+The parts are modules that each open with their theory: detector and presence (liveness), handshake
+(membership and addresses), copies (duplicate ids), gossip_section (incoming gossip), speaker (outgoing
+heartbeats), claims (slot ownership), epochs, election, failover, replica_migration, confirmation, data_loss
+and health (whether we may serve), admin (commands). They share a `Context` and do not know the core.
 
 Source: the Redis cluster specification.
 """
@@ -80,7 +79,7 @@ ALIVE_FRACTION = 3
 
 
 class _Input:
-    """What follows from an input is drawn when it is taken in; one that was refused has changed nothing."""
+    """Wraps one input and applies its consequences on exit. A refused input has changed nothing."""
 
     __slots__ = ("_ctx", "_settle")
 
@@ -102,9 +101,9 @@ class Core:
     def __init__(
         self, settings: Settings, state: ClusterState, host: Host, rng: Random, now_ms: int, run: int
     ) -> None:
-        """Take up the work, alone or with the members `state` brings from a file.
+        """Start up, alone or with the members that `state` loaded from a file.
 
-        `run` is a number that no other process of any node has; never 0.
+        `run` is this process's run id: unique among all processes of all nodes, and never 0.
         """
         assert run
         ctx = self._ctx = Context(state, settings, host, rng, now_ms, run)
@@ -155,7 +154,7 @@ class Core:
         for member in self.state.others():
             member.created_ms = ctx.now_ms
             member.pfail = False
-            # Times of the last run mean nothing now, but that there was one does.
+            # Timestamps from the last run are meaningless now, but whether they were set still matters.
             member.ping_sent_ms = 0
             member.pong_received_ms = ctx.now_ms if member.pong_received_ms else 0
             member.failed_ms = ctx.now_ms if member.failed else 0
@@ -168,14 +167,14 @@ class Core:
             self._enrolment.begin()
         self._settle()
 
-    # the frame around every input
+    # the wrapper around every input
 
     def _input(self, now_ms: int) -> _Input:
         self._pass_time(now_ms)
         return self._frame
 
     def _pass_time(self, now_ms: int) -> bool:
-        """Set the time; whether it had a gap in which we cannot have been running."""
+        """Set the time; returns whether it jumped so far that this process must have been paused."""
         ctx = self._ctx
         gap_ms = now_ms - ctx.now_ms
         if gap_ms > 0:
@@ -190,7 +189,7 @@ class Core:
         return True
 
     def _settle(self) -> None:
-        """Draw the conclusions from what an input changed, until nothing follows any more."""
+        """Apply the consequences of an input until nothing more changes."""
         ctx = self._ctx
         if ctx.me.is_replica and not self._copies.disputed:
             self._roles.refresh()
@@ -223,7 +222,7 @@ class Core:
         return next_ms
 
     def tick(self, now_ms: int) -> None:
-        """Do what time brings."""
+        """Run the timers that are due."""
         self._pass_time(now_ms)
         ctx = self._ctx
         while (key := ctx.timers.pop(ctx.now_ms)) is not None:
@@ -238,8 +237,8 @@ class Core:
     def woke_up(self, now_ms: int) -> bool:
         """Whether this process did not run for longer than the node time-out; if so, drain before serving.
 
-        Cheap enough for every turn of an event loop: it is what keeps a primary that was stopped from
-        acknowledging what waits in its sockets (`gossip.confirmation`).
+        Cheap enough for every turn of an event loop. It keeps a primary that was stopped from acknowledging
+        the requests waiting in its sockets (`gossip.confirmation`).
         """
         if now_ms - self._ctx.now_ms <= self._ctx.settings.node_timeout_ms:
             self._ctx.now_ms = max(now_ms, self._ctx.now_ms)
@@ -251,7 +250,7 @@ class Core:
     # links
 
     def accepted(self, peer_ip: str, local_ip: str, now_ms: int) -> LinkId:
-        """A peer has connected to our bus port; returns the name of the link."""
+        """A peer has connected to our bus port; returns the link's id."""
         with self._input(now_ms):
             return self._links.accept(peer_ip, local_ip)
 
@@ -264,7 +263,7 @@ class Core:
             link.is_open = True
             member = link.member
             member.refused_since_ms = 0
-            member.own_flags = 0  # another program may have taken the old one's place
+            member.own_flags = 0  # a different server may be running there now
             kind = MessageType.MEET if member.wants_meet else MessageType.PING
             self._speaker.ping(link, kind)
             member.wants_meet = False
@@ -283,13 +282,13 @@ class Core:
                 member.refused_since_ms = 0
 
     def link_closed(self, link_id: LinkId, now_ms: int) -> None:
-        """A link has ended on its peer's side, or by an error."""
+        """A link was closed by its peer or by an error."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None:
                 self._links.lost(link)
 
     def bad_frame(self, link_id: LinkId, problem: str, now_ms: int) -> None:
-        """What came on a link is not a frame of the bus: the link is closed."""
+        """A link delivered an invalid frame: close it."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None:
                 who = link.member.label if link.member is not None else link.peer_ip
@@ -330,14 +329,14 @@ class Core:
             ctx.log(LogLevel.NOTICE, text)
 
     def _sender(self, link: Link, header: Header | None) -> Member | None:
-        """The member that speaks; None for a stranger."""
+        """The member that sent the message; None for an unknown node."""
         if header is None:
             return link.member if link.member is not None and not link.member.handshake else None
         member = self.state.members.get(header.sender)
         return None if member is None or member.handshake else member
 
     def _recognize(self, link: Link, sender: Member, header: Header, kind: MessageType | None) -> bool:
-        """Whether to go on with a message of one who has not spoken on this link; `kind` is a heartbeat's."""
+        """Whether to process a message whose sender is new on this link; `kind` is the heartbeat type."""
         if sender.myself:
             self._met_ourselves(link, sender, header, kind)
             return False
@@ -348,7 +347,7 @@ class Core:
         return True
 
     def _met_ourselves(self, link: Link, me: Member, header: Header, kind: MessageType | None) -> None:
-        """We were told to meet ourselves, or have got the address of a member; or a copy of us is about."""
+        """Handle our own id in a header: we met ourselves, now have a member's address, or have a copy."""
         member = link.member
         if header.run != self._ctx.run:
             self._copies.note(me, header.ip or link.peer_ip, header.port)
@@ -407,7 +406,7 @@ class Core:
             self._learn(link, sender, ping)
 
     def _refused(self, member: Member, sender: Member | None, ping: Ping) -> None:
-        """Who answers knows another node by our id."""
+        """The answering peer knows another node by our id."""
         if member.handshake:
             self._handshake.forget(member)
         elif member is sender:
@@ -415,7 +414,7 @@ class Core:
         self._copies.refused(ping.header.sender, ping.gossip[0])
 
     def _learn(self, link: Link, sender: Member, ping: Ping) -> None:
-        """Take in all that a member's heartbeat tells."""
+        """Apply everything in a member's heartbeat."""
         header = ping.header
         sender.no_failover = bool(header.flags & NodeFlag.NOFAILOVER)
         if ping.type is not MessageType.PONG:
@@ -461,7 +460,7 @@ class Core:
     # the operator
 
     def meet(self, ip: str, port: int, bus_port: int, now_ms: int) -> None:
-        """CLUSTER MEET. Raises ClusterError, as do all orders."""
+        """CLUSTER MEET. Raises ClusterError, like all commands."""
         with self._input(now_ms):
             self._copies.check_is_none()
             self._handshake.meet(ip, port, bus_port)
@@ -496,70 +495,70 @@ class Core:
         told: bool = False,
         synced: bool = True,
     ) -> bool:
-        """CLUSTER SETSLOT; `node_id` is "" for STABLE. `told`: by our primary, as its replica.
+        """CLUSTER SETSLOT; `node_id` is "" for STABLE. `told`: our primary propagated the command.
 
-        `synced`: a new owner is on disk before others hear of it, and all that follows follows at once.
-        Returns whether our replicas are to hear.
+        `synced`: a new owner is on disk before it is announced, and all consequences apply at once.
+        Returns whether to propagate the command to our replicas.
         """
         with self._input(now_ms):
             return self._admin.set_slot(slot, action, node_id, told=told, synced=synced)
 
     @property
     def slots_concluded(self) -> bool:
-        """False while what follows from orders about slots is still to come: routes, above all."""
+        """False while consequences of slot commands are pending, above all the routing update."""
         return self._admin.concluded
 
     def conclude_slots(self, now_ms: int) -> None:
-        """Have it follow now."""
+        """Apply the pending consequences of slot commands now."""
         with self._input(now_ms):
             self._admin.conclude_now()
 
     def check_set_slot(self, slot: int, action: SlotAction, node_id: NodeId) -> None:
-        """Raises ClusterError for what `set_slot` would refuse now."""
+        """Raises ClusterError if `set_slot` would refuse now."""
         self._admin.check_set_slot(slot, action, node_id)
 
     def slots_begin_to_leave(self, slots: SlotSet, target: NodeId, now_ms: int) -> None:
-        """An atomic migration copies their keys to `target`, which claims the slots when it has all."""
+        """An atomic migration starts copying these slots to `target`, which claims them once it has all."""
         with self._input(now_ms):
             self._handover.begin(slots, target)
 
     def slots_stay(self, slots: SlotSet) -> None:
-        """It has ended. This may be told in the midst of effects."""
+        """The atomic migration has ended. May be called while effects are being carried out."""
         self._handover.end(slots)
 
     def take_slots(self, slots: SlotSet, above_epoch: int, now_ms: int) -> None:
-        """The end of an atomic migration: they are ours, with a config epoch above all we know and
-        `above_epoch`, and everybody is told. Not while our own is held.
+        """Finish an atomic migration: take the slots with a config epoch above `above_epoch` and all known
+        ones, and announce it. Not allowed while our config epoch is frozen (`hold_epoch`).
         """
         with self._input(now_ms):
             self._handover.take(slots, above_epoch)
 
     def hold_epoch(self, granted: SlotSet) -> None:
-        """While there are any, our config epoch stays: these slots were granted to a node that may have taken
-        them under a greater one, and a new epoch of ours would take them back.
+        """Freeze our config epoch while `granted` is not empty. These slots were granted to a node that may
+        have taken them under a greater epoch, and a new epoch of ours would take them back.
         """
         self._ctx.epoch_held = bool(granted)
         self.state.settle_taken(granted)
 
     def insist_on(self, slots: SlotSet, source: NodeId, now_ms: int) -> None:
-        """A majority has answered that it knows the slots, which were taken from `source`, to be ours."""
+        """A majority has confirmed that the slots taken from `source` are ours."""
         with self._input(now_ms):
             self._handover.confirmed(slots, source)
 
     def keep_slots(self, now_ms: int) -> None:
-        """A migration away from us is off: our claim is renewed above any that its target may have made."""
+        """An outgoing migration was cancelled: renew our claim above any that its target may have made."""
         with self._input(now_ms):
             self._handover.keep()
 
     def ask_majority(self, on_settled: Callable[[], None], now_ms: int) -> Question:
-        """Calls back once a majority of primaries has answered with our claims before them
-        (`gossip.handover`); never, if it does not. `on_settled` may not give orders.
+        """Calls `on_settled` once a majority of primaries has seen our claims and answered, which may never
+        happen (`gossip.handover`). The callback must not issue commands to the core.
         """
         with self._input(now_ms):
             return self._handover.ask(on_settled)
 
     def forget_question(self, question: Question, now_ms: int) -> None:
-        """The answer is not wanted any more."""
+        """Cancel a question from `ask_majority`."""
         with self._input(now_ms):
             self._handover.forget(question)
 
@@ -594,7 +593,7 @@ class Core:
         """CLUSTER BUMPEPOCH: whether our config epoch changed, and what it is now."""
         with self._input(now_ms) as ctx:
             if bumped := self._epochs.bump():
-                # Who takes slots of ours next needs a greater one.
+                # The next node to take slots from us needs a greater epoch, so it must know ours.
                 self._speaker.broadcast_pong()
             return bumped, ctx.me.config_epoch
 
@@ -604,8 +603,8 @@ class Core:
             ctx.save(fsync=True)
 
     def note_backup(self, last: Backup | None, now_ms: int) -> Backup | None:
-        """Notes the cluster's last good backup, and returns what was noted: a time that has not come yet is a
-        clock's mistake, and counts as now, or the backup would never become old.
+        """Records the cluster's last good backup and returns the record. A time in the future is a clock
+        error and counts as now; otherwise the backup would never become old.
         """
         with self._input(now_ms) as ctx:
             ctx.state.last_backup = last and last._replace(at_s=min(last.at_s, now_ms // 1000))
@@ -613,26 +612,26 @@ class Core:
             return ctx.state.last_backup
 
     def adopt_keys(self, slots: SlotSet, now_ms: int) -> None:
-        """Keys of these slots were loaded from disk: agree with them. Once, at start."""
+        """Make the configuration agree with the slots whose keys were loaded from disk. Once, at start."""
         with self._input(now_ms):
             self._admin.adopt_keys(slots)
 
     def keep_keys(self, slots: SlotSet, now_ms: int) -> None:
-        """Those of an OldKeysFound whose owners do not have all keys that are here."""
+        """Keep the keys of those slots from an OldKeysFound whose owners lack some of our keys."""
         with self._input(now_ms):
             self._admin.keep_keys(slots)
 
     def lost_data(self, now_ms: int) -> None:
-        """Nothing was there to load, and no file tells why: our replicas are asked first. Once, at start."""
+        """There was no data to load, and no file explains why: wait for our replicas. Once, at start."""
         with self._input(now_ms):
             self._data_loss.begin()
 
     def publish(self, messages: Iterable[tuple[bytes, bytes, bool]], now_ms: int) -> None:
-        """Clients published here: tell every node, or (SPUBLISH) those of our shard. A message is its
-        channel, its text, and whether that is a shard channel.
+        """Forward messages published here to every node, or (SPUBLISH) to our shard. Each message is a tuple
+        of channel, payload and whether the channel is a shard channel.
 
-        Those that know light messages (ours and Valkey's) get these: all else that a header says is in the
-        heartbeats, and to take it in costs a receiver many times what the message does.
+        Peers that support light messages (Shoal and Valkey) get those. A full header only repeats the
+        heartbeats, and costs the receiver many times as much to process as the message itself.
         """
         with self._input(now_ms):
             others, shard = list(self.state.others()), self.state.shard()
@@ -655,7 +654,7 @@ class Core:
 
     @settings.setter
     def settings(self, settings: Settings) -> None:
-        """CONFIG SET; every deadline is computed anew."""
+        """CONFIG SET; recomputes every deadline."""
         ctx = self._ctx
         ctx.settings = settings
         self.state.lead_with(tls=settings.tls_first)
@@ -669,7 +668,7 @@ class Core:
         self._settle()
 
     def _announce(self) -> None:
-        """Our own entry shows what we announce."""
+        """Copy the announced addresses and names from the settings to our own member."""
         me, settings = self._ctx.me, self._ctx.settings
         me.ip = settings.announce_ip or me.ip
         me.port, me.plain_port = settings.client_port, settings.client_plain_port
@@ -683,8 +682,8 @@ class Core:
     # reading
 
     def knows_owners(self, slots: SlotSet) -> bool:
-        """Whether it is beyond doubt who owns these slots: since we have started, their owners have answered,
-        and so have all primaries that have not failed.
+        """Whether the ownership of these slots is certain: their owners, and all primaries that have not
+        failed, have answered since we started.
         """
         state = self.state
         owners = state.owners_of(slots - state.unclaimed)
@@ -692,7 +691,7 @@ class Core:
         return heard and slots == SlotSet.joined(part for each, part in owners if each.reached or each.myself)
 
     def drain(self) -> list[Effect]:
-        """What is to be done now, in order."""
+        """The pending effects, in order."""
         return self._ctx.take()
 
     @property
@@ -702,11 +701,11 @@ class Core:
 
     @property
     def down(self) -> Down:
-        """Why it is not ok."""
+        """Why the cluster state is not ok."""
         return self._health.down
 
     def keep_whole(self) -> None:
-        """Before a replica acknowledges anything: its nodes.conf says whether its files hold that."""
+        """Record in nodes.conf whether a replica's files hold what it acknowledges; call before each ack."""
         ctx = self._ctx
         if ctx.me.is_replica and (whole := ctx.host.whole()) != self.state.whole:
             self.state.whole = whole
@@ -714,7 +713,7 @@ class Core:
 
     @property
     def may_confirm(self) -> bool:
-        """Whether writes may be answered because we, a replica, have them."""
+        """Whether this replica's acknowledgements may count towards confirming writes."""
         primary, is_asked = self._ctx.me.primary, self._ctx.settings.must_acknowledge
         return primary is not None and not primary.failed and (self._enrolment.done or not is_asked)
 
@@ -724,7 +723,7 @@ class Core:
         return self._copies
 
     def peer_of(self, link_id: LinkId) -> NodeId | None:
-        """Who is at the other end of a link; None while that is not known."""
+        """The id of the node at the other end of a link; None while unknown."""
         link = self._ctx.links.get(link_id)
         return link.member.node_id if link is not None and link.member is not None else None
 
@@ -745,7 +744,7 @@ class Core:
 
     @property
     def pausing_for_failover(self) -> bool:
-        """Whether a replica of ours is taking over by agreement."""
+        """Whether writes are paused for a manual fail-over by one of our replicas."""
         return self._ctx.manual.paused
 
     def count_failure_reports(self, node_id: NodeId, now_ms: int) -> int:

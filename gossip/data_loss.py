@@ -1,16 +1,16 @@
-"""A primary that comes back without its data lets its replicas speak before it serves.
+"""A primary that restarts without its data waits for its replicas before it serves.
 
-Restarted without persistence, or with its files gone, it owns its slots by nodes.conf and holds nothing,
-while a replica may hold everything and is about to take its place (what makes it do so is not the core's
-business). Whatever the primary told clients until then would be wrong, and whatever it took from them would
-be lost. So from the moment when all else would let it serve, it waits. That ends when
+After a restart without persistence, or with its files gone, a primary owns its slots according to nodes.conf
+but holds no keys. A replica may hold all of them and be about to take over (the core does not trigger that).
+Until then the primary's replies would be wrong, and the writes it accepted would be lost. So it waits, from
+the moment when nothing else keeps it from serving. The wait ends when
 
-- it is a primary no more: a replica has taken over;
-- as many replicas have said that they hold what it holds (`Host.replicas_in_step`) as it knows replicas that
-  have not failed: none of them has anything to give back; or
-- MIN_LIMIT_MS or LIMIT_TIMEOUTS node time-outs are over: whoever was to take over cannot.
+- it is no longer a primary: a replica has taken over;
+- the replicas that report the same data as its own (`Host.replicas_in_step`) are as many as its known
+  replicas that have not failed, so none has anything to give back; or
+- the longer of MIN_LIMIT_MS and LIMIT_TIMEOUTS node time-outs has passed: no replica is able to take over.
 
-Who comes back with data, or without replicas, or has served once, never waits here.
+A primary never waits here if it restarts with data, has no replicas, or has already served.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LOOK_PERIOD_MS = 100
 
 
 class DataLoss:
-    """`begin` says that nothing was there at the start; `holds` is asked when nothing else is in the way."""
+    """`begin` reports a start without data; `holds` is checked when nothing else prevents serving."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -32,14 +32,14 @@ class DataLoss:
         self._until_ms = 0
 
     def begin(self) -> None:
-        """The data are gone: whoever knows them is to be waited for."""
+        """The data is gone: wait for the replicas that may have it."""
         ctx = self._ctx
         if ctx.me.is_primary and ctx.me.slots and ctx.me.replicas:
             self._wanted = True
             ctx.recheck()
 
     def holds(self) -> bool:
-        """Whether the wait goes on; it begins with the first call after `begin`."""
+        """Whether we are still waiting; the wait starts with the first call after `begin`."""
         if not self._wanted:
             return False
         ctx = self._ctx

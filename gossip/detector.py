@@ -4,26 +4,26 @@
     healthy ──connections refused (see below)─────▶ pfail
     pfail ──it answers──▶ healthy         failed ──it answers, and `_clear_if_due` agrees──▶ healthy
 
-Each member is looked at when its next deadline comes, never all of them at once. It is sent a PING when it
-was not heard from for half the node time-out, and once a second the one of five random members heard from
-longest ago gets one. When a PING is due, those whose turn comes soon get it too: it is made and encoded once,
-and a node of a large cluster wakes up for heartbeats as often as one of a small cluster. Anything received
-from a member proves it alive, but only a PONG on our own link ends a wait.
+Each member is checked at its own deadline, never all at once. A member gets a PING when we have not heard
+from it for half the node time-out. In addition, once a second we pick five random members and ping the one
+heard from longest ago. When a PING is due, members that are due soon get it too. It is built and encoded
+once, and a node in a large cluster wakes up for heartbeats no more often than a node in a small one. Anything
+received from a member proves it alive, but only a PONG on our own link ends a wait.
 
-Suspicion (`pfail`) is ours alone, and every heartbeat tells it. A primary's report about a member is kept for
-twice the node time-out. When we suspect a member ourselves and the reports, with ours if we vote, make a
-majority of the slot-serving primaries, the member has failed, and a FAIL message makes everyone agree. The
-majority is weak: reports are gathered over a while, not at one instant. It need not be better, since a
-fail-over is decided by votes in an epoch.
+Suspicion (`pfail`) is local, and every heartbeat reports it. A primary's report about a member is kept for
+twice the node time-out. A member has failed when we suspect it ourselves and the reports, including ours if
+we vote, make a majority of the slot-serving primaries. A FAIL message then makes everyone agree. The majority
+is weak, because reports are gathered over time, not at one instant. That is enough, since a fail-over is
+decided by votes in an epoch.
 
 Refused connections as evidence (our addition). A host that answers a connection attempt with a reset is up,
-and nothing listens on that port: the process died. So a member that we have had a PONG from, and that refuses
-us twice or more over `refusal_window_ms`, is suspected at once instead of after the node time-out. It changes
-only when suspicion starts: the majority must still agree, and a process that restarts within the window is
-never suspected. A node in handshake is never judged so.
+and nothing listens on that port: the process died. So we suspect a member at once, instead of after the node
+time-out, if it has sent us a PONG before and now refuses us twice or more over `refusal_window_ms`. This only
+changes when suspicion starts: the majority must still agree, and a process that restarts within the window is
+never suspected. The rule does not apply to a node in handshake.
 
-A primary that begins to suspect another primary sends a heartbeat to that one's replicas at once: they are
-the ones who must learn of the majority to act. That is a handful of messages per primary, whatever the
+A primary that starts to suspect another primary sends a heartbeat to that primary's replicas at once, because
+they must learn of the majority before they can act. That is a handful of messages per primary, whatever the
 cluster's size, and saves the wait for the next regular heartbeats.
 
 Source: the Redis cluster specification, "Failure detection" and "Heartbeat and gossip messages".
@@ -45,9 +45,9 @@ UNDO_TIMEOUTS = 2
 RANDOM_PING_MS = 1_000
 RANDOM_PING_CANDIDATES = 5
 ROUND_FRACTION = 4
-"""Of the heartbeat's interval: who is due within it gets the heartbeat of those that are due."""
+"""Members due within the heartbeat interval divided by this share the heartbeat of members due now."""
 ROUND_MEMBERS_MAX = 20
-"""So that the answers, which come at once, keep no client waiting."""
+"""Limits a round of PINGs, so that the answers, which arrive together, keep no client waiting."""
 
 
 class Detector:
@@ -75,7 +75,7 @@ class Detector:
         ctx.timers.by(member, max(self._next_ms(member), ctx.now_ms + 1))
 
     def _ping_those_due(self) -> None:
-        """One heartbeat for everybody whose turn it is, or is soon."""
+        """Send one shared heartbeat to all members that are due now or soon."""
         ctx = self._ctx
         soon_ms = ctx.now_ms + ctx.settings.heartbeat_ms // ROUND_FRACTION
         due = [member for member in ctx.state.others() if self._ping_at_ms(member) <= soon_ms]
@@ -183,7 +183,7 @@ class Detector:
             self._ctx.log(LogLevel.VERBOSE, text)
 
     def count_reports(self, member: Member) -> int:
-        """Reports about the member that still hold, ours not included."""
+        """The number of unexpired reports about the member, not counting ours."""
         reports = member.failure_reports
         if reports:
             oldest_ms = self._ctx.now_ms - REPORT_VALIDITY_TIMEOUTS * self._ctx.settings.node_timeout_ms
@@ -203,7 +203,7 @@ class Detector:
         self._speaker.broadcast(Fail(self._speaker.header(), member.node_id))
 
     def mark_failed(self, member: Member) -> None:
-        """The majority's verdict, found here or heard from another node."""
+        """Apply the majority's verdict, reached here or received from another node."""
         ctx = self._ctx
         self._trust(member)
         member.failed = True
@@ -213,9 +213,9 @@ class Detector:
     def _clear_if_due(self, member: Member) -> None:
         """A failed member answers again.
 
-        A replica, or a primary without slots, is well at once. A primary that still owns slots after twice
-        the node time-out was not replaced, so it is taken back; sooner, a fail-over may be under way. One
-        that says that it serves has been confirmed by a majority: the verdict is old.
+        A replica, or a primary without slots, is cleared at once. A primary that still owns slots after twice
+        the node time-out was not replaced, so it is cleared too; before that, a fail-over may be in progress.
+        A primary that reports that it serves has been confirmed by a majority, so the verdict is outdated.
         """
         ctx = self._ctx
         if not member.slots:
@@ -233,7 +233,7 @@ class Detector:
         ctx.recheck()
 
     def shift(self, gap_ms: int) -> None:
-        """We did not run for a while: that says nothing about the members, so give them the time again."""
+        """Extend the members' time-outs by our own pause, which is no evidence against them."""
         now_ms = self._ctx.now_ms
         for member in self._ctx.state.others():
             if member.ping_sent_ms:

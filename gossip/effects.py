@@ -8,10 +8,10 @@ A batch is ordered so that its parts are safe to interrupt anywhere:
     3. disk      Persist or PersistSlots (at most one)
     4. network   OpenLink, CloseLink, Send
 
-Local effects come first and need no waiting: what they refuse is refused before anything else happens, and
-what they permit depends on no other node. Persist stands before the network: a vote or a claim is never sent
-before it would survive a crash. One message object sent on many links is the same object in each Send, so
-that it need be encoded only once.
+Local effects come first and need no waiting: their restrictions apply before anything else happens, and
+what they permit depends on no other node. Persist comes before the network, so a vote or a claim is never
+sent before it would survive a crash. A message sent on many links is the same object in each Send, so it
+is encoded only once.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ class LogLevel(Enum):
 
 
 class Persist(NamedTuple):
-    """Write nodes.conf of the core's state atomically; done before any later effect.
+    """Write the core's state to nodes.conf atomically, before any later effect.
 
-    With `fsync`, a crash of the machine must not undo it; else whoever carries it out syncs soon after.
+    With `fsync`, the write must survive a machine crash; otherwise the adapter syncs it soon after.
     """
 
     fsync: bool
 
 
 class PersistSlots(NamedTuple):
-    """Of the core's state only the owner or the open ends of these slots have changed: a killed process must
-    not undo it. Done before any later effect, and synced soon after.
+    """Only the owners or migration peers of these slots have changed. The change must survive a killed
+    process: write it before any later effect, and sync it soon after.
     """
 
     slots: tuple[int, ...]
@@ -72,10 +72,10 @@ class CloseLink(NamedTuple):
 
 
 class FollowPrimary(NamedTuple):
-    """We are a replica of this node now, or still are and its address has moved: replicate from it.
+    """Replicate from this node: it is our new primary, or our primary at a new address.
 
-    `data_age_ms` says how long ago what we hold was all that our shard had, None when we hold nothing of this
-    shard, or do not know since when. The data may stand for election until those of the new primary are here.
+    `data_age_ms` is how long ago our data was last complete for the shard; None if we hold no data of this
+    shard, or its age is unknown. We may stand for election with that data until the new primary's arrives.
     """
 
     node_id: NodeId
@@ -91,23 +91,23 @@ class BecomePrimary:
 
 @dataclass(frozen=True, slots=True)
 class RoutesChanged:
-    """Slot owners, roles, health or the cluster's state changed: build routing anew from the core's state."""
+    """Slot owners, roles, health or the cluster state changed: rebuild routing from the core's state."""
 
 
 class SlotsLost(NamedTuple):
-    """Other nodes own these slots, and have their keys: delete those that are here."""
+    """Other nodes own these slots and have their keys: delete the local keys."""
 
     slots: SlotSet
 
 
 class OldKeysFound(NamedTuple):
-    """Keys of these slots were in our files, and others got them since: delete those that they still have."""
+    """Our files had keys of slots that moved away since: delete the keys that the owners still have."""
 
     slots: SlotSet
 
 
 class PauseWrites(NamedTuple):
-    """A replica of ours takes over by agreement: hold clients' writes back until then, or `ResumeWrites`."""
+    """One of our replicas is taking over manually: pause client writes until `until_ms` or `ResumeWrites`."""
 
     until_ms: int
 

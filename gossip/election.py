@@ -1,52 +1,52 @@
 """How a failed primary is replaced: by the replica that a majority of the primaries votes for.
 
-The voter's rules (`Voter`). Only a primary with slots votes. It votes once in an epoch, never in one older
-than its current epoch; only for a replica whose primary has failed, or on FORCE_ACK (a manual fail-over); for
-no second replica of one primary within two node time-outs, so that the winner has time to tell (unless the
-primary has been elected again since); and never for a replica whose claim to any slot is older than the
-owner's stamp, or that knows fewer siblings than the voter where writes are confirmed (`gossip.enrolment`).
-The vote is on disk before it is sent. While the primary answers the voter, the vote is postponed: it is given
-when that ends, if it is still wanted then (a process may hear the request before it finds its own link to the
-dead primary closed).
+The voter's rules (`Voter`). Only a primary with slots votes. It votes once per epoch, and never in an epoch
+older than its current one. It votes only for a replica whose primary has failed, or on FORCE_ACK (a manual
+fail-over). It does not vote for a second replica of the same primary within two node time-outs, so that the
+winner has time to announce itself (unless the primary has been re-elected since). It refuses a replica whose
+claim to any slot is older than the owner's config epoch and, where writes are confirmed, a replica that knows
+fewer siblings than the voter does (`gossip.enrolment`). The vote is on disk before it is sent. While the
+primary still answers the voter, the vote is postponed; it is given once the primary stops answering, if still
+needed (the request may arrive before the voter notices that its link to the dead primary is closed).
 
-The candidate's way (`Candidate`):
+The candidate's steps (`Candidate`):
 
     primary fails ──▶ GATHER offsets of the other replicas ──▶ WAIT by rank ──▶ ASK every primary
                                                                                   │ majority  │ time-out
                                                                                promoted     again later
 
-That begins when the primary has not only failed but is gone (`gossip.presence`).
+These start when the primary is not only marked failed but gone (`gossip.presence`).
 
-Rank is the number of sibling replicas that are alive and have processed more of the stream, or as much with
-a smaller id: so ranks differ, and two replicas do not split the votes. The best asks at once, the one ranked
-k after k * RANK_DELAY_MS, ample time for a better one to be elected and tell. When several primaries have
-failed together, their replicas' elections would collide in one epoch, in which each voter votes once. So
-they take turns by their primaries' ids, SHARD_DELAY_MS apart.
+A replica's rank is the number of live siblings with a greater offset, or with the same offset and a smaller
+id. So ranks differ, and two replicas do not split the votes. The best replica asks at once, and rank k asks
+after k * RANK_DELAY_MS: ample time for a better one to be elected and announce it. When several primaries
+fail together, their replicas' elections would collide in one epoch, in which each voter votes once. So the
+replicas take turns in the order of their primaries' ids, SHARD_DELAY_MS apart.
 
-Where Redis waits half a second and a random while before anybody asks, we wait for nothing that need not be
-waited for. What its delay is for, we do as follows:
-- so that the offsets are known: a candidate with living siblings pings them when its primary fails and
-  waits for their answers, at most OFFSETS_WAIT_MS; the primary is dead, so the offsets stand still;
-- so that the FAIL has reached the voters: the candidate sends it again right before its request, on the same
-  link, which keeps order. A voter would ignore a request for a primary it still thinks well;
-- so that elections do not collide: the turns above. Should two meet in one epoch all the same, each hears
-  the other's request, and asks anew in a new epoch after COLLISION_WAIT_MS. A voter may vote again for the
-  candidate it chose before (redis-server would not, for two node time-outs); votes given in any of the epochs
-  we asked in count for that epoch.
+Redis waits half a second plus a random delay before any replica asks. We wait only where we must, and meet
+the purposes of that delay as follows:
+- The offsets must be known. When its primary fails, a candidate pings its live siblings and waits at most
+  OFFSETS_WAIT_MS for their answers. The primary is dead, so the offsets no longer change.
+- The FAIL must have reached the voters, which ignore a request while they think the primary healthy. The
+  candidate sends FAIL again right before its request, on the same link, which keeps order.
+- Elections must not collide. The turns above see to that. If two candidates still ask in one epoch, each
+  hears the other's request and asks again in a new epoch after COLLISION_WAIT_MS. A voter may vote again for
+  the candidate it chose before (redis-server would not, for two node time-outs). Votes are counted separately
+  for every epoch we asked in.
 
-Offsets tell who has more of one and the same history. Who was made a replica of the failed primary and never
-got its stream may have another one, of a primary that was replaced itself. It is ranked behind its siblings.
+Offsets are comparable only within one history. A node that was made a replica of the failed primary but never
+received its stream may have the history of an earlier, replaced primary. It ranks after its siblings.
 
-Where writes are confirmed by replicas, offsets decide not only who goes first but who may stand at all
-(`gossip.completeness`), unless the operator prefers a shard that may have lost some (`may_degrade`).
+Where replicas confirm writes, offsets decide not only who goes first but who may stand at all
+(`gossip.completeness`), unless the operator prefers a shard that may have lost some writes (`may_degrade`).
 
-An attempt that has no majority after max(2 * node time-out, 2000) ms is over, and the next one starts after
-twice that. A replica does not stand when it never had data of its shard, or has been cut off from its primary
-for longer than `replica_validity_factor` node time-outs, or has received writes that it cannot apply and so
-knows to be missing. Data are of a shard, not of one primary: whoever has just been told to follow a new one
-can replace it, should that die at once. One that has restarted and not reached its primary can, too, if each
-write needs all replicas to be confirmed, and its files hold what it acknowledged. In a manual fail-over all
-data will do, also old ones, and those that a restarted replica has from its files.
+An attempt without a majority expires after max(2 * node time-out, 2000) ms, and the next one starts after
+twice that. A replica does not stand if it never had its shard's data, if it has been cut off from its primary
+for more than `replica_validity_factor` node time-outs, or if it received writes that it cannot apply and so
+knows to be missing. Data belongs to a shard, not to one primary: a replica that has just switched to a new
+primary can replace it, should it die at once. So can a restarted replica that has not reached its primary, if
+every write needs confirmation by all replicas and its files hold what it acknowledged. A manual fail-over
+accepts any data, including stale data and data that a restarted replica loaded from its files.
 
 Source: the Redis cluster specification, "Replica election and promotion", "Masters reply to replica vote
 request", "Replica rank".
@@ -86,7 +86,7 @@ class Voter:
         self._postponed: tuple[Member, Header] | None = None
 
     def asked(self, candidate: Member, header: Header) -> None:
-        """An AUTH REQUEST came: vote, now or later, or say why not in the log."""
+        """Handle an AUTH REQUEST: vote now or later, or log why not."""
         ctx = self._ctx
         if not ctx.me.votes:
             return
@@ -101,7 +101,7 @@ class Voter:
             self._vote(candidate)
 
     def proceed(self) -> None:
-        """Give the vote that was postponed, once nothing speaks against it."""
+        """Give the postponed vote once nothing prevents it."""
         if self._postponed is None:
             return
         candidate, header = self._postponed
@@ -113,7 +113,7 @@ class Voter:
             self._vote(candidate)
 
     def _is_needless(self, candidate: Member, header: Header) -> bool:
-        """Whether the primary to be replaced is there."""
+        """Whether the primary to be replaced still answers, and the fail-over is not a manual one."""
         assert candidate.primary is not None
         forced = header.message_flags & MessageFlag.FORCE_ACK
         return not forced and self._presence.answers(candidate.primary)
@@ -165,12 +165,12 @@ class Voter:
 
 @dataclass(slots=True)
 class Attempt:
-    """One try to take `primary`'s place.
+    """One attempt to replace `primary`.
 
-    `ask_ms` is when votes are asked for (again), an estimate while `awaited`, the siblings whose offsets are
-    still to come, is not empty. `epoch` is the one we asked in last, 0 before, and `votes` are those of every
-    epoch we asked in. `retry_ms` is when to ask anew after a collision, 0 if there was none. `informed`
-    are links to siblings on which the failure was told before it was asked how far they are.
+    `ask_ms` is when to ask for votes (again); it is only an estimate while `awaited` still lists siblings
+    whose offsets are pending. `epoch` is the last epoch we asked in (0: none yet), and `votes` holds the
+    votes of every such epoch. `retry_ms` is when to ask again after a collision (0: no collision). `informed`
+    holds the links on which we sent a sibling the FAIL before asking for its position.
     """
 
     primary: Member
@@ -183,7 +183,7 @@ class Attempt:
     votes: dict[int, set[NodeId]] = field(default_factory=dict)
 
     def most_votes(self) -> tuple[int, int]:
-        """The most votes of any epoch, and that epoch."""
+        """The highest vote count in any epoch, and that epoch."""
         return max(((len(voters), epoch) for epoch, voters in self.votes.items()), default=(0, 0))
 
 
@@ -213,7 +213,7 @@ class Candidate:
             attempt.votes[header.current_epoch].add(voter.node_id)
 
     def rival_asked(self, header: Header) -> None:
-        """Another replica asks for votes: in our epoch, only one of us can win, and maybe none."""
+        """Another replica asks for votes. If it uses our epoch, at most one of us can win: plan a retry."""
         attempt = self._attempt
         if attempt is not None and attempt.epoch == header.current_epoch and not attempt.retry_ms:
             turn_ms = self._failed_before(attempt.primary) * SHARD_DELAY_MS
@@ -246,7 +246,7 @@ class Candidate:
         self._advance(attempt, manual=manual)
 
     def _await_silence(self, primary: Member) -> None:
-        """Our primary has failed, but is not gone: ask it, and look again soon."""
+        """Our primary is marked failed but is not gone: ping it, and check again soon."""
         ctx = self._ctx
         self._hindered("Master is flagged as failing, but may be there.")
         if not primary.ping_sent_ms and ctx.now_ms - primary.pong_received_ms >= LOOK_PERIOD_MS:
@@ -257,7 +257,7 @@ class Candidate:
         return manual or (primary.failed and not self._ctx.settings.replica_no_failover)
 
     def _unfit(self, *, manual: bool) -> str:
-        """Why our data are not to take the primary's place, "" if they may."""
+        """Why our data is unfit to replace the primary's; "" if it is fit."""
         if not manual and self._ctx.host.stream() is StreamState.STUCK:
             return "Writes are missing here that could not be applied. CLUSTER FAILOVER FORCE does without."
         if not self._data_is_fresh(manual=manual):
@@ -277,14 +277,14 @@ class Candidate:
             return self._has_all_confirmed()
         if settings.replica_validity_factor == 0:
             return True
-        # The time it took to find the primary failed is nobody's fault.
+        # The time needed to detect the failure does not count against the replica.
         if age_ms > settings.node_timeout_ms:
             age_ms -= settings.node_timeout_ms
         allowed_ms = settings.node_timeout_ms * settings.replica_validity_factor
         return age_ms <= settings.repl_ping_period_ms + allowed_ms
 
     def _has_all_confirmed(self) -> bool:
-        """Whether nothing can have been confirmed without us while we were not running."""
+        """Whether it is certain that no write was confirmed without us while we were not running."""
         ctx = self._ctx
         wanted = 0 if ctx.settings.may_degrade else ctx.settings.must_acknowledge
         return len(ctx.state.siblings()) < wanted and ctx.host.is_whole(ctx.state.whole)
@@ -312,9 +312,9 @@ class Candidate:
         return attempt
 
     def _may_lack_writes(self, attempt: Attempt) -> bool:
-        """Whether a write may have been confirmed that we do not have: see `gossip.completeness`.
+        """Whether we may be missing a confirmed write: see `gossip.completeness`.
 
-        While it may, those siblings are asked again that owe us no answer.
+        If so, asks again the siblings that have no PING pending.
         """
         ctx = self._ctx
         wanted, siblings = ctx.settings.must_acknowledge, ctx.state.siblings()
@@ -354,7 +354,7 @@ class Candidate:
         )
 
     def _failed_before(self, primary: Member) -> int:
-        """How many other primaries are to be replaced before ours; a suspect may be."""
+        """How many other primaries are to be replaced before ours, suspected ones included."""
         return sum(
             other.unreachable
             and other.node_id < primary.node_id
@@ -399,7 +399,7 @@ class Candidate:
             ctx.timers.by(Duty.ELECTION, attempt.retry_ms or attempt.ask_ms + self._timeout_ms + 1)
 
     def _demote(self, attempt: Attempt) -> None:
-        """A sibling has turned out to be ahead of us while we wait."""
+        """Lengthen our wait if a sibling has turned out to be ahead of us."""
         rank = self._rank()
         if rank > attempt.rank:
             added_ms = (rank - attempt.rank) * RANK_DELAY_MS
@@ -430,7 +430,7 @@ class Candidate:
         self._roles.promote()
 
     def _hindered(self, why: str) -> None:
-        """Say in the log why nothing happens: when the reason is new or old enough, and it takes long."""
+        """Log why the fail-over is stalled, once it takes long; repeats a reason only after RELOG_MS."""
         ctx = self._ctx
         if why == self._hindrance and ctx.now_ms - self._logged_ms < RELOG_MS:
             return

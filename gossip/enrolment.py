@@ -1,13 +1,13 @@
 """A replica confirms nothing before a majority of the primaries knows whose replica it is.
 
-A candidate may take its primary's place when enough of its siblings have no more than it has
-(`gossip.completeness`). So it must know them all. One that has just joined the shard, or has come back to it,
-may be unknown to a candidate that was cut off meanwhile; and what the newcomer alone confirmed would be lost.
-Among those who vote for the candidate is at least one who knows the newcomer, and it refuses a candidate
-that counts fewer replicas than it does (`gossip.election`).
+A candidate may replace its primary when enough of its siblings have no more data than it has
+(`gossip.completeness`), so it must know them all. A candidate that was cut off may not know a replica that
+has just joined or rejoined the shard, and writes confirmed only by that newcomer would be lost. But at least
+one of the candidate's voters knows the newcomer, and a voter refuses a candidate that counts fewer replicas
+than the voter does (`gossip.election`).
 
-Known we are to whom has answered a PING that we sent since we follow our primary. A link keeps order, so the
-PONGs that were due before are counted off.
+A primary knows us once it has answered a PING sent after we started to follow our primary. A link keeps
+order, so PONGs to earlier PINGs are skipped.
 """
 
 from __future__ import annotations

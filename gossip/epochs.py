@@ -1,13 +1,13 @@
 """Epochs: which of two configurations is newer, when there is no common clock.
 
-The current epoch is the cluster's logical clock: every message carries it, and a node takes over any greater
-one it sees. A config epoch is a primary's stamp on its slots, and the claim with the greater stamp wins. An
-election makes a new one by majority: it adds one to the current epoch, asks for votes in it, and when it wins
-stamps its slots with it. No two elections of one epoch can be won, so such stamps are unique.
+The current epoch is the cluster's logical clock: every message carries it, and a node adopts any greater one
+it sees. A config epoch versions a primary's claim to its slots, and the claim with the greater one wins. An
+election creates a new config epoch by majority: the candidate increments the current epoch, asks for votes in
+it, and on winning uses it as its config epoch. Only one election per epoch can be won, so these are unique.
 
-Two things make a stamp without asking: a primary that finishes importing a slot, and an operator's order
-(BUMPEPOCH, FAILOVER TAKEOVER). So two primaries may come to share one. Then the one with the smaller id takes
-a new stamp; after finitely many steps all differ, since the greatest id of those that collide never moves.
+Two things create a config epoch without a vote: a finished slot import, and an operator's command (BUMPEPOCH,
+FAILOVER TAKEOVER). So two primaries may end up with the same one. The primary with the smaller id then takes
+a new one. After finitely many steps all differ, since the greatest id in a collision never changes its epoch.
 
 Source: the Redis cluster specification, "Cluster current epoch", "Configuration epoch", "Conflict
 resolution".
@@ -31,20 +31,18 @@ class Epochs:
         ctx = self._ctx
         if header.current_epoch > ctx.state.current_epoch:
             ctx.state.current_epoch = header.current_epoch
-        if header.config_epoch > sender.config_epoch and not header.replica_of:  # which tells its primary's
+        if header.config_epoch > sender.config_epoch and not header.replica_of:  # replicas send the primary's
             sender.config_epoch = header.config_epoch
             ctx.save(fsync=True)
 
     def next(self) -> int:
-        """Begin a new current epoch; it is on disk before anything is sent."""
+        """Start a new current epoch; it is on disk before anything is sent."""
         self._ctx.state.current_epoch += 1
         self._ctx.save(fsync=True)
         return self._ctx.state.current_epoch
 
     def bump(self) -> bool:
-        """Stamp our slots anew without asking, unless our stamp is the greatest, or has to stay; whether it
-        changed.
-        """
+        """Take a new config epoch without a vote, unless ours is the greatest or frozen; True if taken."""
         ctx = self._ctx
         if ctx.epoch_held or 0 != ctx.me.config_epoch == ctx.state.greatest_epoch():
             return False
@@ -54,7 +52,7 @@ class Epochs:
         return True
 
     def resolve_collision(self, sender: Member, header: Header) -> None:
-        """If another primary has our stamp, the one of us with the smaller id takes a new one."""
+        """If another primary has our config epoch, the node with the smaller id takes a new one."""
         ctx = self._ctx
         me = ctx.me
         if not (me.is_primary and sender.is_primary and header.config_epoch == me.config_epoch):
@@ -66,7 +64,7 @@ class Epochs:
         ctx.log(LogLevel.VERBOSE, f"WARNING: {text}")
 
     def set_first(self, epoch: int) -> None:
-        """CLUSTER SET-CONFIG-EPOCH: give a fresh, lonely node its stamp. Raises ClusterError otherwise."""
+        """CLUSTER SET-CONFIG-EPOCH, for a fresh node that knows no others. Raises ClusterError otherwise."""
         ctx = self._ctx
         if epoch < 0:
             raise ClusterError(f"Invalid config epoch specified: {epoch}")

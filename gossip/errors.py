@@ -1,13 +1,13 @@
 """Errors of the gossip layer; each says whose fault it is.
 
-A violated precondition of our own is an AssertionError and has no class here.
+A violation of our own preconditions is an AssertionError and has no class here.
 """
 
 from __future__ import annotations
 
 
 class WireError(Exception):
-    """A peer sent what the cluster bus does not allow; its link is dropped, and the text goes to the log."""
+    """A peer violated the cluster bus protocol; its link is dropped, and the message is logged."""
 
 
 class NodesConfError(Exception):

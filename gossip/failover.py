@@ -1,23 +1,23 @@
-"""Who replicates whom: taking a primary's place, following one, and the manual fail-over between both.
+"""Role changes: replacing a primary, following one, and the manual fail-over that combines both.
 
-Taking over and following are the two transitions of a node's role. Both leave open slots and a manual
-fail-over behind, are saved before anything is sent, and tell the adapter (BecomePrimary, FollowPrimary).
+Taking over and following are the two transitions of a node's role. Both end open slots and any manual
+fail-over, are saved before anything is sent, and notify the adapter (BecomePrimary, FollowPrimary).
 
 Manual fail-over, without losing a write:
 
     replica                                    primary
-    CLUSTER FAILOVER ──MFSTART──▶              holds clients' writes back, its offset now stands still
+    CLUSTER FAILOVER ──MFSTART──▶              pauses client writes, so its offset stops
                      ◀──PING, PAUSED, offset── at once, then every PING_PERIOD_MS
     processes the stream up to that offset
     asks for votes with FORCE_ACK (`gossip.election`), wins, claims the slots
-                     ──PONG, new epoch──▶      becomes its replica, clients are let go and redirected
+                     ──PONG, new epoch──▶      becomes its replica, releases and redirects the clients
 
-The replica asks once it gets the primary's stream: one that has just been made a replica of it may not have
-come to that yet, and no write is held back meanwhile.
+The replica sends MFSTART only once it receives the primary's stream. A new replica may not be that far yet,
+and no write is paused in the meantime.
 
-Either side gives up after `manual_failover_timeout_ms`, and the primary lets its clients go on. It holds them
-for twice that long at most, so that a replica that wins at the last moment still finds them waiting. FORCE
-leaves the primary out and asks for votes at once; TAKEOVER asks nobody and stamps itself a new epoch.
+Either side gives up after `manual_failover_timeout_ms`, and the primary releases its clients. The pause lasts
+at most twice that long, so that a replica that wins at the last moment still finds them waiting. FORCE skips
+the primary and asks for votes at once; TAKEOVER asks nobody and takes a new config epoch on its own.
 
 Source: the page of CLUSTER FAILOVER.
 """
@@ -47,17 +47,17 @@ class Roles:
         self._manual = manual
         self._enrolment = enrolment
         self._followed: tuple[str, str, int] | None = None
-        self._data_ms: int | None = None  # when our data were all that our shard had; None: they never were
+        self._data_ms: int | None = None  # when our data was last complete; None: never
 
     def follow(self, primary: Member) -> None:
         """Become a replica of `primary`; we own no slots.
 
-        Everybody is told: until our primary knows, it ignores our MFSTART.
+        The change is broadcast, because our primary ignores our MFSTART until it knows.
         """
         ctx = self._ctx
         ctx.position()
         self._data_ms = self._data_time_ms() if ctx.me.shard_id == primary.shard_id else None
-        # A sibling of the one that is followed now: what it was told of open slots still holds.
+        # If the new primary is a former sibling, the open slots propagated within the shard still hold.
         if ctx.me.is_primary or ctx.me.shard_id != primary.shard_id:
             ctx.state.close_slots()
         ctx.state.make_replica(ctx.me, primary)
@@ -86,7 +86,7 @@ class Roles:
         self._ctx.local.append(FollowPrimary(*target, age_ms))
 
     def _data_time_ms(self) -> int | None:
-        """When the data here were last all that our shard had; None when that is not known."""
+        """When our data was last complete for the shard; None if unknown."""
         ctx = self._ctx
         if ctx.me.is_replica:
             age_ms = ctx.host.data_age_ms(ctx.now_ms)
@@ -94,7 +94,7 @@ class Roles:
         return ctx.now_ms if ctx.ok else ctx.served_ms or None
 
     def promote(self) -> None:
-        """Take our primary's place under our config epoch, which is new, and tell everybody."""
+        """Replace our primary under our new config epoch, and announce it."""
         ctx = self._ctx
         old = ctx.me.primary
         assert old is not None
@@ -121,7 +121,7 @@ class ManualFailover:
         self._speaker = speaker
 
     def reset(self) -> None:
-        """End whatever is under way."""
+        """End any manual fail-over in progress."""
         ctx = self._ctx
         if ctx.manual.paused:
             ctx.local.append(ResumeWrites())
@@ -131,7 +131,7 @@ class ManualFailover:
     # the replica's side
 
     def start(self, *, may_ask: bool) -> None:
-        """CLUSTER FAILOVER here; `may_ask`: without agreeing on an offset first."""
+        """Start CLUSTER FAILOVER on this replica; `may_ask` skips agreeing on an offset."""
         ctx = self._ctx
         self.reset()
         ctx.manual.end_ms = ctx.now_ms + ctx.settings.manual_failover_timeout_ms
@@ -142,8 +142,8 @@ class ManualFailover:
             ctx.timers.at(Duty.MANUAL_FAILOVER, self._ask_primary())
 
     def _ask_primary(self) -> int:
-        """Sends MFSTART, and again while no answer comes: a primary ignores one who it does not know yet to
-        be its replica. Returns when to look again.
+        """Sends MFSTART, and repeats it until answered, because a primary ignores a replica that it does not
+        know yet. Returns when to check again.
         """
         ctx = self._ctx
         if ctx.host.stream() is not StreamState.UP:
@@ -155,7 +155,7 @@ class ManualFailover:
         return ctx.manual.asked_ms + ASK_PERIOD_MS
 
     def observe(self, sender: Member, header: Header) -> None:
-        """A header of our primary may tell at which offset it stands still."""
+        """Read the offset at which our primary has paused from its header, if present."""
         ctx = self._ctx
         manual = ctx.manual
         if not manual.active or sender is not ctx.me.primary or manual.primary_offset is not None:
@@ -168,7 +168,7 @@ class ManualFailover:
     # the primary's side
 
     def requested(self, link: Link, replica: Member) -> None:
-        """MFSTART came: if it is from a replica of ours, stand still for it."""
+        """Handle MFSTART: pause writes if it comes from one of our replicas."""
         ctx = self._ctx
         if not ctx.me.is_primary or replica.primary is not ctx.me:
             return
@@ -183,7 +183,7 @@ class ManualFailover:
     # both
 
     def proceed(self) -> None:
-        """Time passed: give up, catch up, or tell our offset again."""
+        """On a timer: give up, check whether we have caught up, or send our offset again."""
         ctx = self._ctx
         manual = ctx.manual
         if not manual.active:

@@ -1,14 +1,14 @@
-"""What a member's heartbeat says of others, and what its extensions say of itself.
+"""Reads a heartbeat's gossip section, about other nodes, and its extensions, about the sender.
 
-Gossip is believed only from a known member, and never about ourselves. A voting primary's flags about a
-member are failure reports, or withdraw them; one that reaches no majority tells more of itself than of
-others, and reports nothing. A fresher time of its last PONG spares us a PING of our own. Who cannot be
-reached here but can be there may be found at the address told there. Who is not known here is taken in,
-unless an operator had it forgotten a short while ago.
+We accept gossip only from a known member, and never about ourselves. A voting primary's flags about a member
+add or withdraw a failure report. Reports from a primary that reaches no majority are ignored, since they say
+more about it than about others. A more recent PONG time saves us a PING of our own. If the sender can reach a
+member that we cannot, we try the address it gives. An unknown node is added, unless an operator recently had
+it forgotten.
 
-Extensions: the host name, a name for people, the shard's id, where clients find the sender, and nodes it was
-told to forget, which we then forget too. A peer that supports extensions and sends none does not know yet
-that we do; that says nothing about its host name.
+The extensions carry the host name, the human node name, the shard id, the sender's client addresses, and the
+nodes it was told to forget, which we then forget too. A peer that supports extensions but sends none does not
+know yet that we support them; that says nothing about its host name.
 
 Source: the Redis cluster specification, "Heartbeat packet content"; the page of CLUSTER FORGET.
 """
@@ -65,7 +65,7 @@ class GossipSection:
     def read_extensions(self, sender: Member, said: Extensions) -> None:
         if sender.extensions and said == NO_EXTENSIONS:
             return
-        if said is not sender.said:  # it mostly is: `gossip.wire` remembers what it has read
+        if said is not sender.said:  # usually the same object: `gossip.wire` caches what it has decoded
             sender.said = said
             sender.secret = said.secret or ""
             self._learn_names(sender, said)
@@ -76,7 +76,7 @@ class GossipSection:
             self._forget_too(forgotten.node, forgotten.ttl_s)
 
     def _learn_names(self, sender: Member, said: Extensions) -> None:
-        """What people call the sender, and where clients find it."""
+        """Update the sender's names and client addresses."""
         names = (said.hostname or "", said.human_nodename or "", said.availability_zone or "")
         addresses = (said.client_ipv4 or "", said.client_ipv6 or "")
         ports = (said.client_port or 0, said.client_tls_port or 0)
@@ -93,7 +93,7 @@ class GossipSection:
         self._ctx.routes_changed = True
 
     def _learn_shard(self, sender: Member, shard_id: str) -> None:
-        """The primary's word decides for a shard; a replica speaks for one whose primary we do not know."""
+        """A primary decides its shard's id; a replica decides only if we do not know its primary."""
         if sender.primary is None and self._ctx.state.set_shard(sender, shard_id):
             self._ctx.save()
 

@@ -1,24 +1,24 @@
-"""Slots that change hands at one go: the end of an atomic migration, and a majority's word on it.
+"""The hand-over of slots at the end of an atomic migration, and its confirmation by a majority.
 
-The target of a migration takes the slots by a stamp of its own (`take`): what it claims is greater than what
-the source claims, so whoever hears both believes it. The stamp is on disk before anybody is told. A stamp is
-for all slots of a node, so a source must not make itself a new one between the grant and the news of how it
-was used (`Context.epoch_held`): with slots of a third node taken over meanwhile it would claim back what it
-has just given away.
+The target takes the slots under a new config epoch (`take`). Its claim is greater than the source's, so a
+node that hears both believes the target. The epoch is on disk before it is announced. A config epoch covers
+all of a node's slots, so the source must not take a new one between granting the slots and learning the
+outcome (`Context.epoch_held`). Otherwise, by taking over a third node's slots meanwhile, it would claim back
+the slots it has just given away.
 
-Two questions come with that, and both are asked of the voting primaries (`ask`). The target's: does a
-majority know that the slots are mine? Until it does, a partition may have left me alone with my claim, and
-what I acknowledged would be lost. The source's, when the target fell silent at the worst moment: does
-anybody know of its claim? A PONG to a PING of ours that was sent after the question is an answer, since a
-link keeps order: the PING carried our claim, and a peer that knows a greater one has sent an UPDATE, which
-arrives on the same link at the same time or before the next PONG. So each is asked twice.
+Each side has a question for the voting primaries (`ask`). The target asks: does a majority know that the
+slots are mine? Until then a partition may have isolated its claim, and the writes it acknowledged would be
+lost. The source asks, if the target fell silent at the worst moment: does anybody know of the target's claim?
+An answer is a PONG to a PING sent after the question, since a link keeps order. The PING carried our claim,
+and a peer that knows a greater one has sent an UPDATE. That UPDATE arrives on the same link, at the same time
+or before the next PONG, so each voter is asked twice.
 
-Each end remembers the other (`gossip.state`), in nodes.conf too: the source whom it sends the keys, since it
-deletes them when that one claims the slots, and for nobody else; the target whom it has them from, since it
-insists on them as soon as a majority knows (`gossip.claims`).
+Each side remembers the other (`gossip.state`), also in nodes.conf. The source remembers the target, because
+it deletes the keys only when that node claims the slots. The target remembers the source, because it defends
+the slots against that node as soon as a majority knows (`gossip.claims`).
 
-A source that goes on (`keep`) takes a stamp some steps above all it has heard of: a target that made its own
-without anybody hearing of it, and comes back, finds its claim outdated.
+A source that keeps its slots (`keep`) takes a config epoch several steps above all it has heard of. If the
+target took a new epoch unnoticed and later comes back, its claim is outdated.
 
 Source: the Redis cluster specification, "Hash slots configuration propagation"; Valkey 9's atomic slot
 migration, which asks neither question.
@@ -37,7 +37,7 @@ from gossip.slots import SlotSet
 from gossip.speaker import Speaker
 
 KEEP_STEPS = 16
-"""So many stamps a silent target may have made of its own: one a migration that it finished alone."""
+"""How many config epochs a silent target may have taken: one per migration that it finished alone."""
 ROUNDS = 2
 
 
@@ -48,7 +48,7 @@ class Question:
         self.on_settled = on_settled
         self.settled = False
         self.answers: dict[NodeId, int] = {}
-        self.due: dict[LinkId, int] = {}  # PONGs on a link that answer earlier PINGs, or our last one
+        self.due: dict[LinkId, int] = {}  # by link: the PONGs to skip before the one that answers our PING
 
 
 class Handover:
@@ -59,17 +59,17 @@ class Handover:
         self._questions: list[Question] = []
 
     def begin(self, slots: SlotSet, target: NodeId) -> None:
-        """Their keys are sent to `target` from now on."""
+        """Record that the keys of these slots are being sent to `target`."""
         self._ctx.state.leave_to(slots, self._ctx.state.members[target])
         self._ctx.save()
 
     def end(self, slots: SlotSet) -> None:
-        """They are not any more."""
+        """Record that the keys of these slots are no longer being sent."""
         self._ctx.state.stay(slots)
         self._ctx.save()
 
     def take(self, slots: SlotSet, above_epoch: int) -> None:
-        """These slots are ours from now on; their owner of before says that its stamp is `above_epoch`."""
+        """Take these slots; `above_epoch` is the config epoch that their previous owner reported."""
         ctx = self._ctx
         assert ctx.me.is_primary
         assert not ctx.epoch_held
@@ -105,10 +105,10 @@ class Handover:
         self._ctx.recheck()
         self._speaker.broadcast_pong()
 
-    # The majority's word
+    # Confirmation by a majority
 
     def ask(self, on_settled: Callable[[], None]) -> Question:
-        """Asks all voters; `on_settled` is called once, among the effects of an answer."""
+        """Asks all voters; `on_settled` is called once, while an answer is being processed."""
         question = Question(on_settled)
         self._questions.append(question)
         for voter in self._ctx.state.voters():

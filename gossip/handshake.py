@@ -1,22 +1,22 @@
-"""How nodes come to know each other, and how they keep up with each other's addresses.
+"""How nodes meet, and how they track each other's addresses.
 
-A node joins because an operator says so (CLUSTER MEET), or because a member tells of it:
+A node joins on an operator's command (CLUSTER MEET), or because a member gossips about it:
 
-    meet(address) ──▶ stand-in member, random name ──link opens──▶ MEET ──PONG──▶ renamed, a member
+    meet(address) ──▶ stand-in member, random id ──link opens──▶ MEET ──PONG──▶ renamed, a member
     MEET received from a stranger ──▶ stand-in member ──link opens──▶ PING ──PONG──▶ renamed, a member
-    gossip of a member about a node unknown ──▶ a member at once, by the name told
+    a member's gossip about an unknown node ──▶ a member at once, under the gossiped id
 
-MEET is the only message that makes a stranger trusted, and it is sent only on an operator's word; so two
-clusters do not merge because an address was used again. A stand-in that does not answer within the node
-time-out (at least a second) is dropped. If the name behind the stand-in turns out to be known already, the
-known member takes over the address and the stand-in goes; but not if it is a copy (`gossip.copies`).
+MEET is the only message that makes a stranger trusted, and only an operator's command sends it. So two
+clusters do not merge because an address was reused. A stand-in that does not answer within the node time-out
+(at least a second) is dropped. If the stand-in's real id turns out to be known already, the known member
+takes over the address and the stand-in is dropped, unless the peer is a copy (`gossip.copies`).
 
-Addresses. A node announces its ports in every header, and its address when it is configured to; otherwise the
-address its PINGs come from is taken. When they differ from what we know, the member has moved. A node whose
-link answers with another name is not there any more: its address is dropped until gossip brings a new one;
-and if we know the one that answers, and have lost it, it is found there. So nodes that all come back at other
-addresses find each other as soon as one old address leads to any of them, or an operator has them meet.
-A node learns its own address from the address a MEET reached it at.
+Addresses. A node announces its ports in every header, and its IP address if configured to; otherwise we use
+the address its PINGs come from. If these differ from what we know, the member has moved. If a member's link
+answers with another id, the member is no longer there, and we drop its address until gossip brings a new one.
+If the answering node is a member that we had lost, we move it to that address. So nodes that all restart at
+new addresses find each other as soon as one old address leads to any of them, or an operator sends MEET.
+A node learns its own address from the local address on which it received a MEET.
 
 Source: the Redis cluster specification, "Nodes handshake".
 """
@@ -44,9 +44,9 @@ class Handshake:
     # joining
 
     def meet(self, ip: str, port: int, bus_port: int) -> None:
-        """Start a handshake with the node at an address; does nothing while one is under way.
+        """Start a handshake with the node at an address; does nothing while one is in progress.
 
-        Raises ClusterError for what is not an address.
+        Raises ClusterError for an invalid address.
         """
         try:
             normal_ip = str(ip_address(ip))
@@ -57,7 +57,7 @@ class Handshake:
         self._stand_in(normal_ip, port, bus_port, wants_meet=True)
 
     def met(self, link: Link, header: Header) -> None:
-        """A stranger sent MEET: find out who it is by a link of our own."""
+        """An unknown node sent MEET: identify it over a link of our own."""
         self._stand_in(header.ip or link.peer_ip, header.port, header.bus_port, plain_port=header.plain_port)
 
     def _stand_in(
@@ -72,7 +72,7 @@ class Handshake:
         ctx.state.add(member)
 
     def heard_of(self, entry: GossipEntry) -> None:
-        """A member tells of a node that we do not know: take it in under that name."""
+        """Add an unknown node that a member gossips about, under the gossiped id."""
         ctx = self._ctx
         if not entry.ip or not entry.bus_port or entry.flags & (NodeFlag.NOADDR | NodeFlag.HANDSHAKE):
             return
@@ -98,7 +98,7 @@ class Handshake:
         return self._ctx.now_ms - stand_in.created_ms > self._ctx.settings.handshake_timeout_ms
 
     def finish(self, link: Link, header: Header) -> bool:
-        """The peer of a stand-in has told its name; whether the stand-in is a member now."""
+        """The peer of a stand-in has sent its id; returns whether the stand-in is a member now."""
         ctx = self._ctx
         member = link.member
         assert member is not None
@@ -134,7 +134,7 @@ class Handshake:
     # addresses
 
     def update_address(self, member: Member, link: Link, header: Header) -> None:
-        """Take over the address a message came from, if it differs from what we knew."""
+        """Adopt the address a message came from, if it differs from the known one."""
         if link is member.link:
             return
         ip = header.ip or link.peer_ip
@@ -143,7 +143,7 @@ class Handshake:
         self._move(member, ip, header.port, header.bus_port, header.plain_port)
 
     def hear_address(self, member: Member, entry: GossipEntry) -> None:
-        """We cannot reach the member, but who tells of it can: go by the address told."""
+        """We cannot reach the member, but the sender of the gossip can: use the gossiped address."""
         if entry.ip and entry.bus_port and not entry.flags & NodeFlag.NOADDR:
             self._move(member, entry.ip, entry.port, entry.bus_port, entry.plain_port)
 
@@ -156,7 +156,7 @@ class Handshake:
             self._links.close(member.link)
         member.ip, member.port, member.bus_port, member.plain_port = new
         member.no_address = False
-        # All that speaks against it was found at its old address.
+        # All evidence against the member concerns its old address.
         member.refused_since_ms = member.refused_ms = member.ping_sent_ms = 0
         member.pfail = member.failed = False
         member.failure_reports.clear()
@@ -170,7 +170,7 @@ class Handshake:
     def answered_by_another(
         self, member: Member, sender: Member | None = None, header: Header | None = None
     ) -> None:
-        """Somebody else lives at the member's address; a `sender` that we had lost is found there."""
+        """Another node answers at the member's address. If we had lost that `sender`, move it there."""
         ctx = self._ctx
         ip = member.ip
         ctx.log(LogLevel.DEBUG, f"PONG contains mismatching sender ID. About node {member.label}")

@@ -1,27 +1,27 @@
 """Whether this node may serve: the cluster's state as CLUSTER INFO and redirects show it.
 
-It is down, and clients are refused, when (in the order they are told):
+The state is down, and clients are refused, when (in order of precedence):
 - another node has our id (`gossip.copies`);
-- this node came back, from a pause or a restart, and a majority has not confirmed it (`gossip.confirmation`);
+- this node came back from a pause or a restart, and a majority has not confirmed it (`gossip.confirmation`);
 - slots are not covered, or their owner has failed, and full coverage is required;
 - most of the primaries that serve slots cannot be reached: we may be the ones cut off, and the majority may
   elect replacements for us.
 
-A primary that serves slots takes silence for that as well: it stops as soon as it has not heard from a
-majority for the node time-out. Suspicion alone comes up to half a time-out later: it is counted from a
-PING, and who has just answered one is not sent the next before half the time-out is over. The majority
-counts in the same way, on its own links, so one side of a cut may be early and the other late, and then the
-old primary and its successor both take writes (as Redis's do). Silence is counted from the cut at the
-latest, and nobody on the other side may suspect us sooner than a time-out after it. So who is cut off has
-stopped before its successor is elected. What it acknowledged until then is lost all the same, as
-replication is asynchronous.
+A primary that serves slots also counts silence as unreachability: it stops as soon as it has not heard from a
+majority for the node time-out. Suspicion alone comes up to half a time-out later, because it is counted from
+a PING, and a member that has just answered gets its next PING only after half the time-out. The majority
+counts the same way on its own links. So one side of a partition may be early and the other late, and the old
+primary and its successor would both accept writes (as in Redis). Silence is counted from the start of the
+partition at the latest, and the other side cannot suspect us until a time-out after that. So a primary that
+is cut off has stopped before its successor is elected. The writes it acknowledged until then are still lost,
+as replication is asynchronous.
 
-A primary is careful to say ok again. After a minority it waits for the node time-out, between 0.5 and 5 s, so
-that it can learn that it was replaced; not if it was in that minority from its start on, for then a majority
-has just confirmed it. One restarted with slots waits WRITABLE_DELAY_MS, and one restarted
-without its data for its replicas (`gossip.data_loss`). A node that never
-owned slots has nothing to be wrong about and does not wait, so a new cluster is up as soon as it is complete;
-nor does a replica that is promoted, since a majority has just elected it.
+A primary waits before it reports ok again. After being in a minority it waits for the node time-out, clamped
+to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority
+since it started, because a majority has then just confirmed it. A primary restarted with slots waits
+WRITABLE_DELAY_MS, and one restarted without its data waits for its replicas (`gossip.data_loss`). A node that
+never owned slots has nothing to be wrong about and does not wait, so a new cluster is up as soon as it is
+complete. A promoted replica does not wait either, since a majority has just elected it.
 
 Source: `cluster-require-full-coverage`; the Redis cluster specification, "Availability".
 """
@@ -39,7 +39,7 @@ from gossip.member import Member
 from gossip.slots import SLOT_COUNT
 
 WRITABLE_DELAY_MS = 2_000
-# A look at the quorum that comes later than this was held up, and so was the reading of what others sent.
+# A quorum check later than this means that we were stalled, and have not yet read what others sent.
 LATE_MS = 20
 
 
@@ -56,7 +56,7 @@ class Down(Enum):
 
 
 class Health:
-    """`down` is the current verdict; `Context.ok` says the same in a bit."""
+    """`down` is the current verdict; `Context.ok` is the same as a boolean."""
 
     def __init__(self, ctx: Context, confirmation: Confirmation, data_loss: DataLoss, copies: Copies) -> None:
         self._ctx = ctx
@@ -71,13 +71,13 @@ class Health:
         self.down = Down.REJOINING if ctx.me.slots else Down.UNCOVERED
 
     def update(self) -> None:
-        """Judge anew; called when anything it depends on has changed or a delay is over."""
+        """Re-evaluate the state; called when anything it depends on has changed or a delay has ended."""
         ctx = self._ctx
         down = self._judge()
         if ctx.me.votes and not self._in_minority:
             self._await_silence()
         if ctx.me.is_replica:
-            # Who is promoted from here has been elected by a majority, and has nothing left to wait for.
+            # A promoted replica has been elected by a majority, so it need not wait.
             self._writable_ms, self._minority_ms = ctx.now_ms, None
         if down is Down.NOT and not ctx.ok and ctx.me.is_primary:
             ready_ms = self._ready_ms()
@@ -92,7 +92,7 @@ class Health:
         ok = down is Down.NOT
         if ok != ctx.ok:
             if ctx.state.leaving and not ctx.served_ms:
-                # Of migrations before our start: who has not claimed the slots by now gets no more of them.
+                # Migrations from before our start are over: slots not claimed by now stay here.
                 ctx.state.leaving.clear()
                 ctx.save()
             if ctx.me.is_primary and down is not Down.PAUSED:
@@ -123,29 +123,29 @@ class Health:
         return Down.NOT
 
     def rejoin(self) -> None:
-        """We turn out to be a primary with slots: as after any other start, a majority is asked first."""
+        """We turn out to be a primary with slots: ask a majority first, as after any start."""
         self._ctx.ok = False
         self._writable_ms = self._ctx.now_ms + WRITABLE_DELAY_MS
         self._confirmation.begin(paused=False)
 
     @property
     def in_touch(self) -> bool:
-        """Whether we have been among a majority for so long that we would know if we had been replaced."""
+        """Whether we have been in the majority long enough to know if we had been replaced."""
         away = self._in_minority or self._confirmation.active
         return not away and self._ctx.now_ms >= self._ready_ms()
 
     def heard(self, sender: Member) -> None:
-        """Anything came from a member."""
+        """Called for any message from a member."""
         if self._in_minority and sender.votes:
             self._ctx.recheck_wanted = True
 
     def watch_quorum(self) -> None:
-        """Whether a majority is still heard from; called when it may have been silent for too long."""
+        """Check that we still hear from a majority; called when it may have been silent for too long."""
         ctx = self._ctx
         if not ctx.me.votes or self._in_minority:
             return
         if self._is_minority() and ctx.now_ms - self._quorum_due_ms > LATE_MS:
-            # We were held up ourselves: what they have sent meanwhile is read first.
+            # We were stalled ourselves: first read what the others sent meanwhile.
             self._look_again(ctx.now_ms + LATE_MS)
         elif self._is_minority():
             ctx.recheck_wanted = True
@@ -153,7 +153,7 @@ class Health:
             self._await_silence()
 
     def _await_silence(self) -> None:
-        """Look again when those that make a majority with us would have been silent for too long."""
+        """Schedule a check for the time when we would lose the majority if nobody were heard again."""
         heard_ms = sorted(map(self._heard_ms, self._ctx.state.voters()), reverse=True)
         if len(heard_ms) > 1:
             self._look_again(heard_ms[self._ctx.state.quorum - 1] + self._silence_ms)
@@ -164,12 +164,12 @@ class Health:
 
     @property
     def _silence_ms(self) -> int:
-        """Those who are well are heard from within half the node time-out, or the interval of PINGs."""
+        """The silence allowed: healthy members answer within half the node time-out, or the PING interval."""
         settings = self._ctx.settings
         return max(settings.node_timeout_ms, settings.heartbeat_ms + settings.node_timeout_ms // 2)
 
     def _heard_ms(self, voter: Member) -> int:
-        """When a primary gave a sign of life last; 0: it cannot be reached."""
+        """When we last heard from a primary; 0 if it is unreachable."""
         if voter.myself:
             return self._ctx.now_ms
         return 0 if voter.unreachable else max(voter.data_received_ms, voter.created_ms)
@@ -187,7 +187,7 @@ class Health:
         return len(state.assigned) - lost == SLOT_COUNT
 
     def _ready_ms(self) -> int:
-        """When a primary that was not ok may be so again."""
+        """The earliest time at which a primary may become ok again."""
         if self._minority_ms is None:
             return self._writable_ms
         return max(self._writable_ms, self._minority_ms + self._ctx.settings.rejoin_delay_ms)

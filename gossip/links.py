@@ -1,15 +1,14 @@
 """The connections of the bus: opened, accepted, tied to members, and replaced when they go stale.
 
-Each member with an address has an outbound link, opened as soon as the member is known and again whenever
-it is lost, at most every RETRY_MS; for a member that is suspected or failed every SLOW_RETRY_MS is enough,
-since one that comes back makes itself heard, and is connected to at once. From the moment we start to
-connect, a PONG is due: a host that swallows our packets is timed out like one that accepts and says
-nothing.
+Each member with an address has an outbound link. It is opened as soon as the member is known, and reopened
+whenever it is lost, at most every RETRY_MS. For a suspected or failed member SLOW_RETRY_MS is enough, since a
+member that comes back contacts us, and we then connect at once. The wait for a PONG starts with the
+connection attempt, so a host that drops our packets times out like one that accepts and stays silent.
 
-A link that brought nothing for half the node time-out, with a PING unanswered all that time, is replaced once
-it is as old as the node time-out: the node may be well and only the connection dead.
+A link is replaced when it has delivered nothing for half the node time-out, with a PING unanswered all that
+time, and is at least one node time-out old. The node may be healthy and only the connection dead.
 
-The core names links by numbers of its own; a number is never used twice.
+The core gives each link a number, and never reuses one.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ class Links:
         return link.id
 
     def adopt(self, link: Link, member: Member) -> None:
-        """The peer of an inbound link has named itself; an older inbound link of that member is closed."""
+        """Tie an inbound link to the member that identified itself on it; closes its older inbound link."""
         assert link.member is None
         if member.inbound_link is not None:
             self.close(member.inbound_link)
@@ -54,7 +53,7 @@ class Links:
         self.lost(link)
 
     def lost(self, link: Link) -> None:
-        """Forget a link that is closed; its member's outbound one is opened again soon."""
+        """Forget a closed link; an outbound link is reopened soon."""
         ctx = self._ctx
         del ctx.links[link.id]
         link.is_open = False

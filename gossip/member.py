@@ -1,12 +1,12 @@
-"""What one node knows of another: a `Member`; and the bus connections between them: `Link`.
+"""`Member`, what one node knows of another, and `Link`, a bus connection between them.
 
-Between two nodes there are up to two links. The outbound one we open, and what we ask (PING, MEET, AUTH
-REQUEST) goes out on it; its answers come back on it. The inbound one the peer opened, and we use it only to
-answer. So each side measures the other by its own outbound link.
+Two nodes have up to two links. We open the outbound link; it carries our requests (PING, MEET, AUTH REQUEST)
+and their answers. The peer opens the inbound link, and we use it only to answer. So each side monitors the
+other through its own outbound link.
 
 Roles. A member is a primary, a replica, or (in a handshake, or known from gossip only) neither yet. `primary`
-of a replica is None when it follows a node we do not know. A primary's `replicas` mirrors that relation;
-`gossip.state.ClusterState` alone changes roles and slots, so that both ends always agree.
+of a replica is None when it follows a node we do not know. A primary's `replicas` mirrors that relation.
+Only `gossip.state.ClusterState` changes roles and slots, so both ends always agree.
 
 Health. `pfail` is our own suspicion, `failed` the verdict of a majority of primaries; never both at once.
 
@@ -30,9 +30,9 @@ SILENT_PONGS = 3
 class Link:
     """One bus connection.
 
-    `member` is None on an inbound link until its peer has named itself. `unanswered` counts PINGs and MEETs
-    sent on an outbound link whose PONG is still due: a link keeps order, so this tells which PING a PONG
-    answers. `run` is that of the peer (0: it tells none), once it has spoken for `member`.
+    `member` is None on an inbound link until the peer has identified itself. `unanswered` counts the PINGs
+    and MEETs on an outbound link that still await a PONG; a link keeps order, so the count shows which PING a
+    PONG answers. `run` is the peer's run id (0: it sends none), set once the peer has spoken for `member`.
     """
 
     id: LinkId
@@ -48,12 +48,12 @@ class Link:
 
 @dataclass(eq=False, repr=False, slots=True)
 class Member:
-    """A node of the cluster as seen from here (`myself` for the one we are).
+    """A node of the cluster as seen from here (`myself` is set for this node).
 
-    `port` is the first port for clients and `plain_port` the second (0: none): see `gossip.settings`. While
-    `handshake` holds, `node_id` is a random stand-in for the name the peer has not told us yet. `client_ipv4`
-    and `client_ipv6` are what clients are told in place of `ip` ("" where nothing else is announced), and
-    `client_port` and `client_tls_port` in place of the ports (0: nothing else).
+    `port` is the first client port and `plain_port` the second (0: none): see `gossip.settings`. During a
+    `handshake`, `node_id` is a random placeholder for the peer's real id. Clients are given `client_ipv4` and
+    `client_ipv6` instead of `ip` ("": not announced), and `client_port` and `client_tls_port` instead of the
+    ports (0: not announced).
     """
 
     node_id: NodeId
@@ -82,11 +82,11 @@ class Member:
     migrate_to: bool = False
     no_failover: bool = False
     extensions: bool = False
-    own_flags: int = 0  # what its last header said of itself; 0: nothing on this link yet
-    said: Extensions | None = None  # with its last heartbeat that had any
-    says_ok: bool = False  # the cluster's state as it tells it
-    secret: str = field(default="", repr=False)  # by which nodes of Redis log in at each other
-    alone: bool = False  # it says that it cannot reach a majority
+    own_flags: int = 0  # the flags in its last header; 0: no header on this link yet
+    said: Extensions | None = None  # from its last heartbeat that had extensions
+    says_ok: bool = False  # the cluster state that it reports
+    secret: str = field(default="", repr=False)  # Redis nodes authenticate to each other with it
+    alone: bool = False  # it reports that it cannot reach a majority
 
     primary: Member | None = field(default=None, repr=False)
     replicas: list[Member] = field(default_factory=list, repr=False)
@@ -125,7 +125,7 @@ class Member:
 
     @property
     def flags(self) -> int:
-        """The member's role and health as they stand on the wire."""
+        """The member's role and health as wire flags."""
         return (
             (self.is_primary and 1)
             | (self.is_replica and 2)
@@ -141,12 +141,12 @@ class Member:
         )
 
     def port_of(self, *, second: bool) -> int:
-        """The port for clients of one kind; the other one where none of that kind is known."""
+        """The first or second client port; falls back to the first if no second is known."""
         return self.plain_port if second and self.plain_port else self.port
 
     @property
     def tells_clients(self) -> bool:
-        """Whether it announces anything to clients that other nodes have no use for."""
+        """Whether it announces anything meant only for clients: addresses, ports or a zone."""
         return bool(
             self.client_ipv4
             or self.client_ipv6
@@ -157,11 +157,11 @@ class Member:
 
     @property
     def dialect(self) -> int:
-        """Which extensions may be sent to it. Others would fill its log with warnings, and Redis 8 would take
-        an address for clients for its secret (`gossip.wire`).
+        """Which extensions the member may be sent. Other extensions would fill its log with warnings, and
+        Redis 8 would mistake a client address for the secret (`gossip.wire`).
 
-        A peer of 7.2 or later answers our PINGs with its shard id; one that stays silent about it three times
-        over is taken for an older one. Valkey 9 sets the flag for extensions in what it says of itself.
+        A peer of 7.2 or later answers our PINGs with its shard id; after three PONGs without one, we treat
+        the peer as older. Valkey 9 sets the extensions flag in its own header flags.
         """
         if not self.extensions:
             return Dialect.NONE
@@ -178,7 +178,7 @@ class Member:
 
 
 def same_shard(one: Member, other: Member) -> bool:
-    """Whether they are the same member, or stand for the same slots."""
+    """Whether the two are the same member or belong to the same shard."""
     if one is other or one.primary is other or other.primary is one:
         return True
     return bool(one.shard_id) and one.shard_id == other.shard_id

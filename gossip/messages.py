@@ -34,9 +34,9 @@ class MessageType(IntEnum):
 
 
 class NodeFlag:
-    """A node's role and health as they travel in headers and gossip entries, and stand in nodes.conf.
+    """A node's role and health, as stored in headers, gossip entries and nodes.conf.
 
-    Plain numbers: those of an enum take ten times as long to combine, and a heartbeat is full of them.
+    Plain integers, because enum flags take ten times as long to combine and a heartbeat is full of them.
     """
 
     PRIMARY = 1
@@ -55,20 +55,20 @@ class NodeFlag:
 
 
 REPLICAS_MAX = 255
-"""As many as a header can tell of."""
+"""The greatest replica count that a header can carry."""
 
 
 class MessageFlag:
     """The first byte of the header's message flags."""
 
-    PAUSED = 1  # the sender, a primary, holds its writes back for a manual fail-over
+    PAUSED = 1  # the sender, a primary, has paused writes for a manual fail-over
     FORCE_ACK = 2  # vote although the primary is not in FAIL (manual fail-over)
     EXT_DATA = 4  # extensions follow the gossip section
 
 
 class Position(NamedTuple):
-    """How far a node's data go: `offset` in a replication history, which has a name (0: none) and began with
-    the election of `epoch` (0: that is not known). See `gossip.completeness`.
+    """How far a node's data goes: `offset` within the replication history with id `history` (0: none), which
+    started with the election in `epoch` (0: unknown). See `gossip.completeness`.
     """
 
     epoch: int = 0
@@ -76,7 +76,7 @@ class Position(NamedTuple):
     offset: int = 0
 
     def covers(self, other: Position) -> bool:
-        """Whether all that was confirmed and is there is here too."""
+        """Whether this position includes every confirmed write that `other` has."""
         if self.history == other.history != 0:
             return self.offset >= other.offset
         return self.epoch > other.epoch > 0
@@ -85,11 +85,11 @@ class Position(NamedTuple):
 class Header(NamedTuple):
     """What every frame says of its sender.
 
-    `replica_of` is "" for a primary; `ip` is "" when the receiver shall take the address it sees; `state_ok`
-    is the sender's cluster_state; `slots` are those of the sender's shard (a replica repeats its primary's),
-    and `config_epoch` likewise. `history` and `history_epoch` are those of its `Position`, told where writes
-    are confirmed, as is `replicas`: how many its primary has, a replica itself included. `run` names the
-    sender's process (0: not told), see `gossip.copies`.
+    `replica_of` is "" for a primary. `ip` is "" when the receiver should use the address it sees. `state_ok`
+    is the sender's cluster_state. `slots` and `config_epoch` are those of the sender's shard (a replica
+    repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
+    `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
+    sender's process (0: not sent), see `gossip.copies`.
     """
 
     sender: NodeId
@@ -125,7 +125,7 @@ class GossipEntry(NamedTuple):
 
 
 class ForgottenNode(NamedTuple):
-    """A node its sender was told to forget, and for how many seconds more."""
+    """A node that the sender was told to forget, and the seconds left on that ban."""
 
     node: NodeId
     ttl_s: int
@@ -134,21 +134,21 @@ class ForgottenNode(NamedTuple):
 class Dialect:
     """Which extensions a node understands: those of its own level and of all levels before it.
 
-    Plain numbers, as those of `NodeFlag`.
+    Plain integers, as in `NodeFlag`.
     """
 
     NONE = 0
     REDIS_7_0 = 1  # host names
-    REDIS_7_2 = 2  # names for people, forgotten nodes, shard ids; so do Redis 8 and Valkey 7.2
-    VALKEY_8 = 3  # addresses for clients
-    VALKEY_9 = 4  # ports for clients, availability zones
+    REDIS_7_2 = 2  # human node names, forgotten nodes, shard ids; also Redis 8 and Valkey 7.2
+    VALKEY_8 = 3  # client addresses
+    VALKEY_9 = 4  # client ports, availability zones
 
 
 class Extensions(NamedTuple):
-    """Optional facts behind the gossip section; None means the sender did not say.
+    """Optional fields after the gossip section; None means that the sender omitted the field.
 
-    Nodes of Redis log in at each other by `secret`. `passed_over` keeps (type, payload) of those that are not
-    known here, or make no sense.
+    Redis nodes authenticate to each other with `secret`. `passed_over` keeps the (type, payload) of unknown
+    or malformed extensions.
     """
 
     hostname: str | None = None
@@ -181,7 +181,7 @@ class Fail(NamedTuple):
 
 
 class Update(NamedTuple):
-    """Your picture of `node` is out of date: it owns `slots` since `config_epoch`."""
+    """The receiver's view of `node` is out of date: it owns `slots` as of `config_epoch`."""
 
     header: Header
     node: NodeId
@@ -202,7 +202,7 @@ class AuthAck(NamedTuple):
 
 
 class ManualFailoverStart(NamedTuple):
-    """A replica asks its primary to hold writes back so that it can take over without loss."""
+    """A replica asks its primary to pause writes so that it can take over without loss."""
 
     header: Header
 
@@ -241,7 +241,7 @@ _TYPES: dict[type[Message], MessageType] = {
 
 
 def type_of(message: Message) -> MessageType:
-    """The type that the message's frame has."""
+    """The type field of the message's frame."""
     if isinstance(message, Ping):
         return message.type
     if isinstance(message, Publish):

@@ -1,38 +1,37 @@
-"""nodes.conf and the lines of CLUSTER NODES: text to records and back.
+"""Reads and writes nodes.conf and the lines of CLUSTER NODES.
 
 One line describes one node, as the node that wrote it sees it:
 
     id ip:port@bus_port[,hostname[,aux=value…]] flags primary ping pong epoch link slot… [slot->-id]
 
 and one line of the file holds the writer's epochs: `vars currentEpoch 7 lastVoteEpoch 6`. Redis 7.0 writes no
-aux fields, Redis 7.2 `tls-port`, `nodename` and `shard-id`, Valkey more of them: what nodes announce to
-clients, and their availability zones. Fields not known here are passed over; Redis 8 and Valkey do not start
-on a file with one that they do not know. So what is written is what Redis 7.2 writes, and all else in
-variables of our own, which Redis and Valkey pass over: what a node announces, in a line each, and slots that
-have moved or are moving (`gossip.state` says what these mean):
+aux fields. Redis 7.2 writes `tls-port`, `nodename` and `shard-id`, and Valkey adds what nodes announce to
+clients and their availability zones. We skip unknown fields, but Redis 8 and Valkey refuse to start on a file
+that has one. So we write the fields of Redis 7.2, and put everything else in variables of our own, which
+Redis and Valkey skip: one line per node for what it announces, and the slots that have moved or are moving
+(`gossip.state` explains these):
 
     vars shoal-announced <id>,client-ipv4=203.0.113.5,client-tcp-port=7001
     vars currentEpoch 7 shoal-given 0-99,200 shoal-taken <id>:0-99,200/<id>:7 lastVoteEpoch 6
 
-and, when somebody has told it, the time of the last backup: `shoal-backup 1782874800:93600`.
+The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`.
 
-CLUSTER NODES shows the same lines of nodes without aux fields.
+CLUSTER NODES shows the same node lines without aux fields.
 
-After that may stand lines that were added since, each with what holds for one slot from then on:
+Lines appended since the file was written may follow, each with the new state of one slot:
 
     vars shoal-slot <slot>:<owner>:<node that it migrates to>:<node that it is imported from>
 
-The last node of a slot that belongs to the writer's shard is the one of `shoal-taken`.
-Redis passes over these too, so they should soon give way to a file written anew. They stand in room made for
-them beforehand, the rest of which is empty lines.
+If the slot belongs to the writer's shard, the last field is its source, as in `shoal-taken`.
+Redis skips these lines too, so the file should be rewritten soon. They go into preallocated space, whose
+unused part is empty lines.
 
-Redis starts on a file that lost its tail, with epochs of zero, and may then vote twice in one epoch. Here a
-file that cannot be what its writer left behind is a NodesConfError: the `vars` line with the epochs, which is
-written last, must be there, and no slot, node or name may contradict another. The last line break may be
-missing, as scripts and editors lose it; digits of the last vote's epoch may be missing then too, so we count
-as having voted in the current one. An added line may be a part of one, and is the last that counts then: who
-was killed while writing it has promised nothing yet, and what a machine lost that was switched off, no sync
-had promised.
+Redis starts on a truncated file, with epochs of zero, and may then vote twice in one epoch. Here a file that
+its writer cannot have left behind is a NodesConfError: the `vars` line with the epochs, which is written
+last, must be there, and no slot, node or name may contradict another. The final line break may be missing,
+since scripts and editors drop it. Digits of the last vote's epoch may then be missing too, so we assume that
+we voted in the current epoch. An appended line may be incomplete, and reading stops there: a process killed
+while writing it has promised nothing yet, and data lost in a power failure was never synced.
 
 Source: the CLUSTER NODES page; files of Redis 7.0.15 in tests/fixtures/nodes_conf.
 """
@@ -83,20 +82,20 @@ _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
 
-_fields = re.compile(r"\S+", re.ASCII).findall  # a name may hold spaces of other scripts
+_fields = re.compile(r"\S+", re.ASCII).findall  # a name may contain non-ASCII spaces
 _open_slot = re.compile(r"\[([0-9]{1,5})-([<>])-([^\]]*)\]").fullmatch
 _slot_change = re.compile(r"([0-9]{1,5}):([^:]*):([^:]*):([^:]*)").fullmatch
 _slot_range = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?").fullmatch
 
 
-@dataclass(slots=True)  # frozen ones take thrice as long to make, and each file needs one a member
+@dataclass(slots=True)  # frozen instances take three times as long to create, and we need one per member
 class NodeRecord:
-    """One node as a line tells of it.
+    """One node, as its line describes it.
 
-    `ping_sent_ms` is 0 when no ping is under way, `pong_received_ms` 0 when none came yet; `replica_of` is ""
-    for a primary; `config_epoch` of a replica is its primary's. `migrating` and `importing` map slots to the
-    other node, and stand only in the line of the writer itself. `plain_port` is the second port (0: none),
-    and `tls_first` says whether that is the plain one.
+    `ping_sent_ms` is 0 when no ping is pending, and `pong_received_ms` is 0 before the first pong.
+    `replica_of` is "" for a primary. A replica's `config_epoch` is its primary's. `migrating` and `importing`
+    map slots to the other node, and appear only in the writer's own line. `plain_port` is the second port
+    (0: none), and `tls_first` says whether that is the non-TLS port.
     """
 
     node: NodeId
@@ -125,7 +124,7 @@ class NodeRecord:
 
 
 class SlotChange(NamedTuple):
-    """What holds for a slot since the lines before were written; "" stands for no node."""
+    """A slot's new state, which overrides the earlier lines; "" stands for no node."""
 
     slot: int
     owner: NodeId
@@ -138,7 +137,7 @@ class NodesConf:
     """What a nodes.conf holds; exactly one record has the MYSELF flag. `gossip.state` says what `given`,
     `leaving`, `taken` and `whole` mean.
 
-    `changes` came after the records, in this order.
+    `changes` were appended after the records, in this order.
     """
 
     records: tuple[NodeRecord, ...]
@@ -160,7 +159,7 @@ class NodesConf:
 
 
 def render(conf: NodesConf) -> bytes:
-    """The file. Records in HANDSHAKE are left out, as their ids are not real ones yet."""
+    """The file's contents. Records in HANDSHAKE are left out, as their ids are only placeholders."""
     records = [record for record in conf.records if not record.flags & NodeFlag.HANDSHAKE]
     lines = [node_line(record, aux=True) for record in records]
     lines += [_ANNOUNCED + record.node + said for record in records if (said := _announced_fields(record))]
@@ -184,7 +183,7 @@ def _with_commas(slots: SlotSet) -> str:
 
 
 def node_line(record: NodeRecord, *, aux: bool = False) -> str:
-    """One line without its line break: of CLUSTER NODES, or with `aux` of nodes.conf."""
+    """One line of CLUSTER NODES, or with `aux` of nodes.conf, without its line break."""
     address = f"{record.ip}:{record.port}@{record.bus_port}"
     if record.hostname or aux:
         address += f",{record.hostname}"
@@ -214,7 +213,7 @@ def flag_names(flags: int) -> str:
 
 
 def _aux_fields(record: NodeRecord) -> str:
-    """In the order of Redis, which leaves out empty texts but not a port of 0."""
+    """The aux fields in Redis's order. Like Redis, omits empty strings but not a port of 0."""
     text = f",{'tcp-port' if record.tls_first else 'tls-port'}={record.plain_port}"
     if record.human_nodename:
         text += f",nodename={record.human_nodename}"
@@ -224,7 +223,7 @@ def _aux_fields(record: NodeRecord) -> str:
 
 
 def _announced_fields(record: NodeRecord) -> str:
-    """What Valkey has as aux fields, too."""
+    """What the node announces to clients, in the form of Valkey's aux fields."""
     text = f",availability-zone={quote(record.availability_zone)}" if record.availability_zone else ""
     if record.client_tls_port:
         text += f",client-tls-port={record.client_tls_port}"
@@ -247,13 +246,13 @@ def _open_slot_fields(record: NodeRecord) -> list[str]:
 
 
 def parse(data: bytes) -> NodesConf:
-    """The contents of a nodes.conf file, which may not be empty.
+    """Parse the contents of a nodes.conf file, which must not be empty.
 
     Raises NodesConfError with the line and what is wrong there.
     """
-    text = data.decode("utf-8", "backslashreplace")  # only names may hold what is not ASCII
+    text = data.decode("utf-8", "backslashreplace")  # only names may contain non-ASCII bytes
     lines = text.split("\n")
-    last = len(lines) if lines[-1] else 0  # the number of a line that does not end
+    last = len(lines) if lines[-1] else 0  # the number of the last line, if it has no line break
     has_room = text.endswith("\n\n")
     epochs: dict[str, int] = {}
     given = SlotSet()
@@ -312,7 +311,7 @@ def _take_announced(records: dict[int, NodeRecord], announced: dict[int, str]) -
 
 
 def _is_piece(line: str) -> bool:
-    """Whether it is a part of an added line."""
+    """Whether the line is a fragment of an appended line."""
     if not line or len(line.split()) > len(_ADDED.split()) + 1:
         return False
     change = _slot_change(line.removeprefix(_ADDED)) if line.startswith(_ADDED) else None
@@ -357,9 +356,9 @@ def parse_node_line(line: str, number: int = 0) -> NodeRecord:
 
 
 def _announce(record: NodeRecord, number: int, said: dict[str, str]) -> None:
-    """Takes over what the node announces to clients.
+    """Copies what the node announces to clients into its record.
 
-    A node of Valkey takes the secret of a Redis 8 node for its address, and writes that here (`gossip.wire`).
+    A Valkey node mistakes a Redis 8 node's secret for its address, and writes that here (`gossip.wire`).
     """
     record.availability_zone = said.get("availability-zone", "")
     record.client_ipv4 = _address(said.get("client-ipv4", ""))
@@ -369,7 +368,7 @@ def _announce(record: NodeRecord, number: int, said: dict[str, str]) -> None:
 
 
 def _address(text: str) -> str:
-    """The address, or nothing if it is none."""
+    """The normalised IP address, or "" if the text is not one."""
     try:
         return text and str(ip_address(text))
     except ValueError:
@@ -377,7 +376,7 @@ def _address(text: str) -> str:
 
 
 def _parse_vars(number: int, line: str) -> dict[str, str]:
-    """Those that are known here."""
+    """The known variables of a `vars` line, by lower-case name."""
     names_and_values = line.split()[1:]
     if len(names_and_values) % 2:
         raise NodesConfError(number, f"variable {names_and_values[-1]!r} has no value")
@@ -475,7 +474,7 @@ def _check_role(number: int, record: NodeRecord) -> None:
 
 
 def _parse_slots(number: int, fields: list[str]) -> tuple[SlotSet, dict[int, NodeId], dict[int, NodeId]]:
-    """Slots served, slots on their way to other nodes, and slots on their way here."""
+    """The slots served, the migrating slots and the importing slots."""
     ranges: list[tuple[int, int]] = []
     migrating: dict[int, NodeId] = {}
     importing: dict[int, NodeId] = {}
@@ -501,9 +500,9 @@ def _parse_slots(number: int, fields: list[str]) -> tuple[SlotSet, dict[int, Nod
 
 
 def _check_agreement(records: dict[int, NodeRecord], others: Iterable[NodeId]) -> None:
-    """What no line shows alone: one myself, no node twice, no slot of two owners, no reference to nowhere.
+    """Cross-checks the lines: one myself, no duplicate node, no slot with two owners, no unknown node id.
 
-    `others` are named in the `vars` line.
+    `others` are the ids named in the `vars` line.
     """
     lines_by_node: dict[NodeId, int] = {}
     owned = SlotSet()
@@ -535,7 +534,7 @@ def _check_agreement(records: dict[int, NodeRecord], others: Iterable[NodeId]) -
 
 
 def dump(state: ClusterState) -> bytes:
-    """The nodes.conf that brings `state` back."""
+    """The nodes.conf that restores `state`."""
     records = tuple(record_of(state, member) for member in state.members.values())
     leaving, taken = (
         {peer.node_id: slots for peer, slots in by_peer.items()} for by_peer in (state.leaving, state.taken)
@@ -545,7 +544,7 @@ def dump(state: ClusterState) -> bytes:
 
 
 def added_lines(state: ClusterState, changed: Iterable[int]) -> bytes:
-    """What brings a nodes.conf of `state` up to date when only these slots have changed since."""
+    """The lines to append to the nodes.conf of `state` when only these slots have changed."""
     lines = []
     for slot in changed:
         owner, target, source = state.owner(slot), state.migrating.get(slot), state.importing.get(slot)
@@ -591,9 +590,9 @@ def record_of(state: ClusterState, member: Member) -> NodeRecord:
 def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     """The state a nodes.conf file describes. Raises NodesConfError.
 
-    Times in the file are of another run, so that only "some" and "none" survive of them: what was some time
-    ago is now. `rng` names the shards of a file from before there were shard ids. A replica is of its
-    primary's shard, whatever its own line says.
+    Timestamps in the file are from another run, so only whether they were set survives: a set one becomes
+    now. `rng` generates shard ids for a file that predates them. A replica belongs to its primary's shard,
+    whatever its own line says.
     """
     conf = parse(data)
     members = {record.node: _member_of(record, now_ms) for record in conf.records}
@@ -623,13 +622,13 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     state.last_backup = conf.last_backup
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch
-    # An epoch behind a member's can only come of an edited file; it may not make us propose a used one.
+    # Only an edited file has a current epoch below a member's; it must not make us propose a used epoch.
     state.current_epoch = state.greatest_epoch()
     return state
 
 
 def _apply(state: ClusterState, change: SlotChange) -> None:
-    """Raises NodesConfError for a node that has no line, or can own no slot."""
+    """Raises NodesConfError if a node has no line, or if the owner is a replica."""
     nodes = (change.owner, change.migrating, change.importing)
     if unknown := {*nodes} - {"", *state.members}:
         text = f"a change of slot {change.slot} names node {unknown.pop()}, which has no line"

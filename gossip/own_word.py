@@ -1,24 +1,23 @@
-"""What a node said before it lost its memory: others have heard it, and tell it.
+"""Recovers a node's own last claim from its peers, after the node has lost it.
 
-A machine that lost its power may come back with a nodes.conf that is older than the last one: a disk forgets
-what it has synced, or an old copy of it takes its place. Such a node makes claims that are outdated, which
-others correct, and it does not know its own last one. If that was its election, it goes back to being a
-replica, of a node that has become its replica, and their slots are served by nobody; or it replaces the
-writes of its reign by the data of an old primary.
+After a power failure a machine may come back with an outdated nodes.conf: the disk lost synced data, or was
+replaced by an old copy. Such a node makes outdated claims, which others correct, and does not know its own
+last claim. If that claim came from its election, the node goes back to replicating a node that is now its
+replica, and nobody serves their slots. Or it overwrites the writes it took with an old primary's data.
 
-Only one node makes claims with a given config epoch. So who hears a member claim less than it has
-claimed itself tells it its own last claim, in an UPDATE about the receiver, and before it answers its PING: a
-replica gets no stream of a primary before a member has answered it (`gossip.copies`). The member goes on from
-there, with the data that it has, as after any other start: a majority is asked first. What others own under
-the same or greater epochs is not its own any more. Nor does it listen once it has served slots, or while it
-gets its primary's stream: then it knows better than others.
+Only one node makes claims with a given config epoch. So a peer that hears a member claim an older epoch than
+before sends the member its own last claim, in an UPDATE about the receiver. The UPDATE goes out before the
+PONG, and a replica receives no stream until a member has answered it (`gossip.copies`). The member continues
+from that claim with the data it has, and asks a majority first, as after any start. It does not get back
+slots that others own under the same or a greater epoch. It ignores the reminder once it has served slots, or
+while it receives its primary's stream, because it then knows better than its peers.
 
-An epoch may not be enough. Slots change hands without a new one when the new owner has the greatest already,
-and a third node may have missed the end of a move and give a slot back to who has left it. Then nobody claims
-the slot, while its keys are with the last who had it, or is importing it. That one takes it when nobody has
-claimed it for a node time-out.
+An epoch may not be enough. Slots change owner without a new epoch when the new owner already has the
+greatest, and a third node may miss the end of a move and give a slot back to its former owner. Then nobody
+claims the slot, while its keys are on the node that last had it or is importing it. That node takes the slot
+when nobody has claimed it for a node time-out.
 
-Nothing is deleted on any of this: see `gossip.claims`.
+None of this deletes keys: see `gossip.claims`.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ ALL_SLOTS = SlotSet.all()
 
 
 class OwnWord:
-    """`stranded` are slots that others have claimed from us while we had keys that they may not have."""
+    """`stranded` holds slots that others claimed from us while we had keys that they may lack."""
 
     def __init__(
         self,
@@ -62,12 +61,12 @@ class OwnWord:
         self._left_ms = 0
 
     def remind(self, link: Link, sender: Member, header: Header) -> None:
-        """A member asks for our answer. Only nodes that tell their run understand what is said here."""
+        """Send a member its own last claim if its header is older. Only nodes with a run id understand it."""
         if header.run and sender.votes and header.config_epoch < sender.config_epoch:
             self._speaker.update(link, sender)
 
     def reminded(self, epoch: int, claimed: SlotSet) -> None:
-        """A member tells what we have claimed, in an UPDATE or as a replica of ours."""
+        """Handle our own earlier claim, as reported in an UPDATE or repeated by one of our replicas."""
         ctx, state, me = self._ctx, self._ctx.state, self._ctx.me
         knows = (
             ctx.host.stream() is StreamState.UP if me.is_replica else me.votes and (ctx.ok or ctx.served_ms)
@@ -100,7 +99,7 @@ class OwnWord:
         self._speaker.broadcast_pong()
 
     def take_what_is_left(self) -> None:
-        """Slots that nobody claims and whose keys are here."""
+        """Take the slots whose keys are here, once nobody has claimed them for a node time-out."""
         ctx, state = self._ctx, self._ctx.state
         left = ALL_SLOTS - (state.assigned - state.unclaimed)
         if left:

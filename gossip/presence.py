@@ -1,19 +1,19 @@
-"""Whether a primary that counts as failed is there all the same.
+"""Whether a primary that is marked failed is in fact alive.
 
-FAIL is the verdict of a majority at one time, and news of it lasts: a node that was restarted, or stopped for
-a while, may hear it when the primary is back, or keep it when the others have dropped it. So it only opens
-the way to an election. Before a replica stands, and before anybody votes, each looks at what it knows itself:
+FAIL is a majority's verdict at one moment, and it lingers. A node that was restarted or paused may hear it
+after the primary is back, or keep it after the others have dropped it. So FAIL only permits an election.
+Before a replica stands, and before a primary votes, each checks its own evidence:
 
-- A replica stands when its primary is *gone*: it refused the last attempt to connect, or nothing has come
-  from it lately, neither on the bus nor as replication stream, and a PING has waited for a while. While that
-  is not certain the replica asks and waits. A primary that died is gone at once (its host refuses), and so is
-  one that fell silent, since nobody finds it failed before it was silent for the node time-out.
-- A voter refuses while the primary *answers* it. Those who found it failed do not hear it; so a majority that
-  cannot reach a primary is free to replace it, whoever else can.
-- A primary may answer its replica and still be cut off from the majority. It says so itself: it reports so
-  many voters as unreachable that it is *alone*, and does not serve. Then its replica need not wait.
+- A replica stands when its primary is *gone*: either it refused the last connection attempt, or a PING has
+  been pending for a while and nothing has arrived lately on the bus or the replication stream. Until that is
+  certain the replica pings and waits. A dead primary is gone at once (its host refuses connections). So is a
+  silent one, since it is marked failed only after a node time-out of silence.
+- A voter refuses while the primary *answers* it. The voters that reported the failure do not hear the
+  primary, so a majority that cannot reach a primary can replace it, even if other nodes reach it.
+- A primary may answer its replica and still be cut off from the majority. Its heartbeats show that: it does
+  not serve, and reports so many voters as unreachable that it is *alone*. Then its replica need not wait.
 
-A manual fail-over asks none of this.
+A manual fail-over skips all these checks.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Presence:
         self._ctx = ctx
 
     def answers(self, primary: Member) -> bool:
-        """Whether it is certain that the primary is there."""
+        """Whether the primary is certainly alive."""
         linked = primary.link is not None and primary.link.is_open
         return linked and self._was_heard(primary)
 
@@ -43,7 +43,7 @@ class Presence:
             if age_ms is not None and age_ms < self._lately_ms:
                 return False
         if primary.refused_ms and primary.refused_ms >= primary.data_received_ms:
-            return True  # in one millisecond, too: who refuses says nothing afterwards
+            return True  # also within the same millisecond: a process that refuses sends nothing afterwards
         waited = 0 < primary.ping_sent_ms <= ctx.now_ms - ctx.settings.node_timeout_ms // 4
         return waited and not self._was_heard(primary)
 
@@ -57,5 +57,5 @@ class Presence:
 
     @property
     def _lately_ms(self) -> int:
-        """Who is well is heard from in this time, and who was found failed was silent for longer."""
+        """A healthy member is heard from within this time; a failed one has been silent for longer."""
         return self._ctx.settings.node_timeout_ms * 3 // 4

@@ -1,12 +1,12 @@
 """A spare replica goes to a primary that has none left.
 
 A primary is orphaned when it serves slots, had replicas once (`migrate_to`) and has no working one now. A
-replica moves there when, all at once:
+replica moves there when all of these hold:
 - the cluster's state is ok, and `allow_replica_migration` is set;
 - its own primary keeps at least `migration_barrier` working replicas without it;
-- its primary is one of those with the most working replicas, at least two;
-- of all the working replicas of those primaries it has the smallest id, so that (mostly) only one moves;
-- the orphan has been one for DELAY_MS: after a fail-over, its own replicas need time to say whom they follow.
+- its primary has at least two working replicas, and no primary has more;
+- it has the smallest id among the working replicas of all such primaries, so that (usually) only one moves;
+- the target has been orphaned for DELAY_MS: after a fail-over, its replicas need time to announce themselves.
 
 Source: the Redis cluster specification, "Replica migration".
 """
@@ -46,7 +46,7 @@ class ReplicaMigration:
             self._roles.follow(target)
 
     def _orphan(self) -> Member | None:
-        """The first orphaned primary; how long each one is orphaned is kept on it."""
+        """The first orphaned primary. Also updates every primary's `orphaned_ms`."""
         first: Member | None = None
         for primary in self._ctx.state.primaries():
             orphaned = (

@@ -1,4 +1,4 @@
-"""What an operator may set, and what the core asks of the node it lives in."""
+"""The core's settings, and the interface it needs from the node that hosts it."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from typing import Protocol
 class Settings:
     """The core's configuration; assign a changed copy to `Core.settings` at run time.
 
-    Named after the directives `cluster-*`, `repl-ping-replica-period` and `port`. `announce_*` of 0 or ""
-    means: announce the real thing, and let peers take the address they see us at. The last three have no
-    directive in Redis: how long a forgotten node is kept out, and whether and how soon refused connections
-    make a node suspect (`gossip.detector`).
+    Fields are named after the directives `cluster-*`, `repl-ping-replica-period` and `port`. An `announce_*`
+    of 0 or "" means: announce the real value, and let peers use the address they see. The last three fields
+    have no directive in Redis: how long a forgotten node is kept out, and whether and how soon refused
+    connections make a node suspect (`gossip.detector`).
 
-    A node may have two ports for clients, one of them over TLS. `port` is the one that nodes name first,
-    `plain_port` the second (0: none); `tls_first` says which is which, and must be the same in all nodes.
-    Replicas follow the second one with `replicates_by_second_port`.
+    A node may have two client ports, one of them for TLS. `port` is the one that nodes announce first, and
+    `plain_port` the second (0: none). `tls_first` says which is which, and must be the same on all nodes.
+    With `replicates_by_second_port`, replicas connect to the second.
 
-    `must_acknowledge` is how many replicas have a write before it is answered
-    (`min-replicas-to-acknowledge`), `may_degrade` that writes are answered without them rather than refused
-    (`min-replicas-policy`).
+    `must_acknowledge` is how many replicas must have a write before it is answered
+    (`min-replicas-to-acknowledge`). With `may_degrade`, writes are answered without those replicas instead of
+    being refused (`min-replicas-policy`).
     """
 
     node_timeout_ms: int = 15_000
@@ -86,48 +86,48 @@ class Settings:
 
     @property
     def rejoin_delay_ms(self) -> int:
-        """How long a primary back from a minority keeps refusing, so that it hears of a fail-over."""
+        """How long a primary refuses clients after leaving a minority, so that it hears of a fail-over."""
         return min(max(self.node_timeout_ms, 500), 5_000)
 
 
 class StreamState(Enum):
-    """How the replication stream of the primary that a replica was told to follow stands."""
+    """The state of the replication stream from a replica's current primary."""
 
     AWAITED = "awaited"  # it never came
     LOST = "lost"
     UP = "up"
-    STUCK = "stuck"  # it held what cannot be applied here: writes are missing, and are known to be
+    STUCK = "stuck"  # it contained writes that cannot be applied here, so they are known to be missing
 
 
 class Host(Protocol):
-    """What the core must know of the data beside it; every answer is immediate."""
+    """What the core needs to know about the node's data; every method returns immediately."""
 
     def offset(self) -> int:
         """The replication offset: produced, on a primary; processed, on a replica."""
 
     def history(self) -> int:
-        """A name for the replication history that the offset is counted in; never 0."""
+        """The id of the replication history that the offset belongs to; never 0."""
 
     def data_age_ms(self, now_ms: int) -> int | None:
-        """On a replica, how long ago its data were its primary's, or what `FollowPrimary` said of them since;
-        None: they never were.
+        """On a replica, how long ago its data last matched its primary's, or the age from a later
+        `FollowPrimary`; None if it never matched.
         """
 
     def has_data(self) -> bool:
-        """On a replica, whether it has a data set, however old: not before its first synchronisation, nor
-        while another one makes its way here in place of what there was.
+        """On a replica, whether it has a data set, however old. False before its first sync, and while a new
+        data set is replacing the old one.
         """
 
     def whole(self) -> str:
-        """On a replica, whether its files hold all that it acknowledges: "always"; while the machine runs
-        that has this name; or "", no.
+        """On a replica, whether its files hold all that it acknowledges: "always"; an id of the machine's
+        current boot, if only until the machine stops; or "" for no.
         """
 
     def is_whole(self, whole: str) -> bool:
-        """Whether the data are those of the files, of which `whole` was said before we were started."""
+        """Whether our data was loaded from complete files, given what `whole()` said before the restart."""
 
     def stream(self) -> StreamState:
-        """On a replica, whether it gets its primary's stream."""
+        """On a replica, the state of its primary's stream."""
 
     def has_keys(self) -> bool:
         """Whether database 0 holds any key."""
@@ -136,4 +136,4 @@ class Host(Protocol):
         """How many keys of the slot are here."""
 
     def replicas_in_step(self) -> int:
-        """On a primary, how many replicas have said that their data are ours."""
+        """On a primary, how many replicas have reported the same data as ours."""

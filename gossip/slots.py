@@ -1,7 +1,7 @@
 """Hash slots: which slot a key belongs to, and sets of slots.
 
-A key's slot is CRC16 (XMODEM) of the key modulo 16384, or of its hash tag: what stands between the first `{`
-and the first `}` after it, when that is not empty. Keys that share a tag share a slot, and so may be used
+A key's slot is CRC16 (XMODEM) of the key modulo 16384, or of its hash tag: the bytes between the first `{`
+and the first `}` after it, if there are any. Keys that share a tag share a slot, and so may be used
 together in one command. `binascii.crc_hqx` of the standard library is that CRC.
 
 Source: the Redis cluster specification, "Key distribution model" and "Hash tags".
@@ -15,7 +15,7 @@ from functools import lru_cache
 
 SLOT_COUNT = 16384
 TAG_START = ord("{")
-"""As an integer, which `in` finds in bytes in a seventh of the time that it takes with bytes of one."""
+"""An integer, because `in` finds it in bytes seven times as fast as a one-byte string."""
 
 
 def key_slot(key: bytes) -> int:
@@ -28,7 +28,7 @@ def key_slot(key: bytes) -> int:
     return crc_hqx(key, 0) & 16383
 
 
-@lru_cache(maxsize=64)  # clients ask again and again who has which slots
+@lru_cache(maxsize=64)  # clients ask for the slot map again and again
 def _ranges(bits: int) -> tuple[tuple[int, int], ...]:
     ranges = []
     base = 0
@@ -85,7 +85,7 @@ class SlotSet:
 
     @classmethod
     def joined(cls, sets: Iterable[SlotSet]) -> SlotSet:
-        """The union of sets that have nothing in common, which is asserted."""
+        """The union of disjoint sets; asserts that they are disjoint."""
         bits = 0
         for one in sets:
             assert not bits & one._bits, f"slots {cls._of(bits & one._bits)} are in two sets"

@@ -1,11 +1,11 @@
-"""What this node says: headers, heartbeats with their gossip, and who is told.
+"""Outgoing messages: headers, heartbeats with their gossip, and their recipients.
 
-A heartbeat carries our header, entries about some other members, and extensions. The entries are a tenth of
-the members chosen at random, at least three: a member is then told of often enough that, within the
-validity of a failure report, a majority's reports about a dead node reach every primary. All members we
-suspect come on top, so that reports about them spread with every heartbeat. Left out are members in
-handshake, without address, and those we have no link to that own no slots. A receiver that counts as failed
-is told so: a primary that slept through its own failure needs to know (`gossip.confirmation`).
+A heartbeat carries our header, entries about some other members, and extensions. The entries cover a random
+tenth of the members, and at least three. That mentions each member often enough for a majority's reports
+about a dead node to reach every primary before they expire. All members we suspect are added, so that reports
+about them spread with every heartbeat. We leave out members in handshake, members without an address, and
+members with neither a link nor slots. A receiver that is marked failed gets an entry about itself, because a
+primary that was paused during its own failure needs to know (`gossip.confirmation`).
 
 A replica repeats its primary's slots and config epoch; its flags and `replica_of` say that they are not its
 own.
@@ -38,7 +38,7 @@ from gossip.messages import (
 
 NO_EXTENSIONS = Extensions()
 UNDERSTOOD = NodeFlag.LIGHT_PUBLISH_SUPPORTED | NodeFlag.EXTENSIONS_SUPPORTED
-"""What a header says of its sender's abilities: by it peers choose what they send (`Member.dialect`)."""
+"""The capability flags in our headers; peers use them to choose what to send (`Member.dialect`)."""
 
 
 def gossip_entry(member: Member) -> GossipEntry:
@@ -61,7 +61,7 @@ class Speaker:
     # one message, one link
 
     def send(self, link: Link | None, message: Message) -> None:
-        """Queue a message; what has no open link is lost, as on the wire."""
+        """Queue a message; without an open link it is dropped, as if lost on the wire."""
         if link is not None and link.is_open:
             self._ctx.network.append(Send(link.id, message))
             self._ctx.sent[type_of(message)] += 1
@@ -127,13 +127,13 @@ class Speaker:
             self.send(member.link, message)
 
     def broadcast_pong(self) -> None:
-        """Tell every node of what changed here, without waiting for its next heartbeat."""
+        """Announce a change to every node now, without waiting for the next heartbeat."""
         self.ping_all(self._ctx.state.others(), MessageType.PONG)
 
     def ping_all(self, members: Iterable[Member], kind: MessageType = MessageType.PING) -> None:
-        """Send a heartbeat to each member on our own link, made once for all that understand the same.
+        """Send a heartbeat to each member on our own link, building only one per dialect.
 
-        Who counts as failed is told so, and so gets one of its own.
+        A failed member gets its own heartbeat, which reports that it is marked failed.
         """
         groups: dict[int, list[Link]] = {}
         for member in members:
@@ -169,7 +169,7 @@ class Speaker:
         return entries
 
     def _extensions(self, receiver: Member | None) -> Extensions:
-        """All that we have to say and the receiver understands."""
+        """All our extensions that the receiver understands."""
         dialect = Dialect.NONE if receiver is None else receiver.dialect
         if dialect == Dialect.NONE:
             return NO_EXTENSIONS
@@ -194,10 +194,10 @@ class Speaker:
         )
 
     def learn_dialect(self, member: Member, own_flags: int) -> None:
-        """What a member says of itself has changed, or is heard for the first time on a link.
+        """Handle a member's header flags when they change, or first arrive on a link.
 
-        Until then it got nothing that Redis and Valkey read differently; a node of Valkey takes that for
-        unsaid, and sends clients elsewhere, so it gets it at once.
+        Until now the member got no extension that Redis and Valkey read differently. Valkey treats those as
+        unset and sends clients to the wrong address, so we send them at once.
         """
         before, member.own_flags = member.dialect, own_flags
         if self._ctx.me.tells_clients and member.dialect > before:

@@ -1,19 +1,19 @@
 """The cluster as this node knows it: who its members are, and who owns which slot.
 
-Everything in a nodes.conf file is here, and nothing that knows time or sends messages. Roles and slots are
-changed through these methods only, which keep four views of one truth in step: a primary's `slots`, the union
-`assigned`, the owner by slot, and the two ends of the replica relation.
+This module holds everything in a nodes.conf file; it knows no time and sends no messages. Only these methods
+change roles and slots. They keep four views consistent: a primary's `slots`, the union `assigned`, the owner
+by slot, and the two ends of the replica relation.
 
-A slot in `given` was ours, and another node has owned it since that had all its keys: what data of it a
-restart brings back is old.
+A slot in `given` was ours, and has since gone to a node that had all its keys. Any of its data that a restart
+loads here is stale.
 
-A slot in `leaving` is being copied to another member, which claims it once it has all its keys, not before.
+A slot in `leaving` is being copied to another member, which claims it only once it has all its keys.
 
-A slot in `taken` came to our shard with its keys, and the member it came from may not have heard of that yet.
+A slot in `taken` came to our shard with its keys, and the source member may not know that yet.
 
-A slot in `unclaimed` still stands with an owner that has stopped claiming it (it handed the slot over, and
-the new owner has not spoken yet): clients are still sent there, but we tell nobody else that it owns it, and
-any claim may take it.
+A slot in `unclaimed` is still assigned to an owner that has stopped claiming it (it handed the slot over, and
+the new owner has not announced itself yet). Clients are still redirected there, but we do not report that
+ownership to other nodes, and any claim may take the slot.
 
 Source: the Redis cluster specification, "Hash slots configuration propagation".
 """
@@ -33,7 +33,7 @@ _NODE_ID = re.compile(r"[0-9a-f]{40}\Z")
 
 
 def is_node_id(text: str) -> bool:
-    """Whether this is what a node may be called: 40 lower-case hexadecimal digits."""
+    """Whether the text is a valid node id: 40 lower-case hexadecimal digits."""
     return _NODE_ID.match(text) is not None
 
 
@@ -42,7 +42,7 @@ def random_node_id(rng: Random) -> NodeId:
 
 
 class Backup(NamedTuple):
-    """When the last good backup was taken, in Unix seconds, and when it is too old, in seconds (0: never)."""
+    """The time of the last good backup, in Unix seconds, and its maximum age in seconds (0: no limit)."""
 
     at_s: int
     max_age_s: int
@@ -51,8 +51,8 @@ class Backup(NamedTuple):
 class ClusterState:
     """Members by id, slot owners, open slots and epochs. `me` is always one of the members.
 
-    `migrating` and `importing` map a slot to the member on its other side; `forgotten` maps the id of a node
-    that must not come back by gossip to the Unix milliseconds when it may.
+    `migrating` and `importing` map a slot to the member on its other side. `forgotten` maps a node id to
+    the time, in Unix milliseconds, until which gossip must not bring that node back.
     """
 
     def __init__(self, me: Member) -> None:
@@ -66,20 +66,20 @@ class ClusterState:
         self.taken: dict[Member, SlotSet] = {}
         self.migrating: dict[int, Member] = {}
         self.importing: dict[int, Member] = {}
-        self.whole = ""  # what `Host.whole` said when we acknowledged something last, as a replica
+        self.whole = ""  # the value of `Host.whole` when we last acknowledged something as a replica
         self.last_backup: Backup | None = None
         self.current_epoch = 0
         self.last_vote_epoch = 0
         self.forgotten: dict[NodeId, int] = {}
-        self.tls_first = False  # whether members' first port is the one over TLS
+        self.tls_first = False  # whether members' first port is the TLS port
         self._order: list[Member] = [me]
         self._owners: list[Member | None] | None = None
         self._size = 0
-        self._checked: list[object] = []  # what `check` found right the last time
+        self._checked: list[object] = []  # the ownership that `check` last verified
 
     @classmethod
     def fresh(cls, rng: Random) -> ClusterState:
-        """A node's state at its very first start: a primary with a new name, alone, without slots."""
+        """A node's state at its very first start: a primary with a new id, alone, without slots."""
         return cls(Member(random_node_id(rng), shard_id=random_node_id(rng), is_primary=True))
 
     # members
@@ -90,7 +90,7 @@ class ClusterState:
         self._order.append(member)
 
     def remove(self, member: Member) -> None:
-        """Forget all about a member: its slots, open slots, replicas' ties and failure reports."""
+        """Remove a member with its slots, open slots, replica relations and failure reports."""
         assert not member.myself
         self.assign(member.slots, None)
         self.follow(member, None)
@@ -114,9 +114,7 @@ class ClusterState:
         self.members[node_id] = member
 
     def lead_with(self, *, tls: bool) -> None:
-        """From now on members' first port is the one over TLS, or the other; where only one is known, it is
-        taken for that one.
-        """
+        """Set whether members' first port is the TLS port. If only one port is known, it stays the first."""
         if tls == self.tls_first:
             return
         self.tls_first = tls
@@ -125,27 +123,27 @@ class ClusterState:
                 member.port, member.plain_port = member.plain_port, member.port
 
     def random_members(self, rng: Random, count: int) -> Iterator[Member]:
-        """So many draws of any member, ourselves included; each is made when it is asked for."""
+        """Lazily draw `count` random members, with replacement, ourselves included."""
         order, random = self._order, rng.random
         for _ in range(count):
             yield order[int(random() * len(order))]
 
     def others(self) -> Iterator[Member]:
-        """Every member but us whose name we know."""
+        """Every other member whose id we know."""
         return (member for member in self._order if not (member.myself or member.handshake))
 
     def primaries(self) -> Iterator[Member]:
         return (member for member in self._order if member.is_primary)
 
     def voters(self) -> Iterator[Member]:
-        """The primaries that serve slots: those whose majority decides."""
+        """The primaries that serve slots; a majority of them decides."""
         return (member for member in self._order if member.is_primary and member.slots)
 
     # roles
 
     @property
     def my_primary(self) -> Member | None:
-        """Whose slots we stand for: us, our primary, or None when we follow a node unknown."""
+        """Our shard's primary: this node, its primary, or None when it follows an unknown node."""
         return self.me.primary if self.me.is_replica else self.me
 
     def siblings(self) -> list[Member]:
@@ -154,7 +152,7 @@ class ClusterState:
         return [] if primary is None else [replica for replica in primary.replicas if not replica.myself]
 
     def shard(self) -> list[Member]:
-        """The other members that stand for the same slots as we do."""
+        """The other members of our shard."""
         primary = self.my_primary
         if primary is None:
             return []
@@ -167,11 +165,11 @@ class ClusterState:
         member.is_replica, member.is_primary = False, True
 
     def make_replica(self, member: Member, primary: Member | None) -> None:
-        """Turn a member without slots into a replica; `primary` None: of a node we do not know."""
+        """Turn a member without slots into a replica; `primary` is None for a node we do not know."""
         assert not member.slots
         assert primary is not member
         if member.myself:
-            self.given = NO_SLOTS  # our data are its primary's from now on
+            self.given = NO_SLOTS  # our data comes from the primary from now on
             self.leaving.clear()
             if primary is None or primary.shard_id != member.shard_id:
                 self.whole = ""
@@ -181,7 +179,7 @@ class ClusterState:
         self.follow(member, primary)
 
     def follow(self, member: Member, primary: Member | None) -> None:
-        """Set whom a member replicates, on both ends."""
+        """Set a member's primary, updating both ends of the relation."""
         if member.primary is not None:
             member.primary.replicas.remove(member)
             if not member.primary.replicas:
@@ -192,7 +190,7 @@ class ClusterState:
             primary.migrate_to = True
 
     def set_shard(self, member: Member, shard_id: str) -> bool:
-        """Give a member's whole shard one id; whether that changed anything."""
+        """Give a member's whole shard one id; returns whether anything changed."""
         primary = member.primary or member
         changed = False
         for one in (primary, *primary.replicas):
@@ -203,9 +201,9 @@ class ClusterState:
     # slots
 
     def assign(self, slots: SlotSet, owner: Member | None) -> None:
-        """Give slots to `owner` (None: to nobody), whoever had them.
+        """Assign slots to `owner` (None: unassign them), regardless of their current owner.
 
-        Who has slots of ours now counts as having their keys: see `keep`.
+        A member that gets slots of ours is assumed to have their keys: see `keep`.
         """
         if not slots:
             return
@@ -233,14 +231,14 @@ class ClusterState:
                 self._owners[first : last + 1] = [owner] * (last + 1 - first)
 
     def owners_of(self, slots: SlotSet) -> list[tuple[Member, SlotSet]]:
-        """Those that own any of `slots`, each with its part."""
+        """The members that own any of `slots`, each with its part."""
         return [(member, part) for member in self._order if member.slots and (part := member.slots & slots)]
 
     def owner(self, slot: int) -> Member | None:
         return self.owners()[slot]
 
     def owners(self) -> list[Member | None]:
-        """The owner by slot number; built when first asked for, and not to be changed by the caller."""
+        """The owner by slot number; built on first use. The caller must not modify it."""
         if self._owners is None:
             owners: list[Member | None] = [None] * SLOT_COUNT
             for member in self._order:
@@ -250,29 +248,29 @@ class ClusterState:
         return self._owners
 
     def import_from(self, slot: int, peer: Member) -> None:
-        """Keys of this slot come from `peer`, so those that are here are not old."""
+        """Mark the slot as importing from `peer`; its keys here no longer count as stale."""
         self.importing[slot] = peer
         self.given = self.given - SlotSet([slot])
 
     def keep(self, slots: SlotSet) -> None:
-        """Others own these slots now, and their keys may be nowhere but here."""
+        """Keep the keys of these slots: others own the slots now, but may not have the keys."""
         self.given = self.given - slots
 
     def leave_to(self, slots: SlotSet, peer: Member) -> None:
-        """An atomic migration begins to copy their keys to `peer`."""
+        """Record that an atomic migration starts to copy these slots' keys to `peer`."""
         self.leaving[peer] = self.leaving.get(peer, NO_SLOTS) | slots
 
     def stay(self, slots: SlotSet) -> None:
-        """It has ended."""
+        """Record that the atomic migration of these slots has ended."""
         _take_away(self.leaving, slots)
 
     def take_from(self, slots: SlotSet, peer: Member) -> None:
-        """Our shard has got these slots from `peer`, with their keys."""
+        """Record that our shard has received these slots from `peer`, with their keys."""
         self.settle_taken(slots)
         self.taken[peer] = self.taken.get(peer, NO_SLOTS) | slots
 
     def settle_taken(self, slots: SlotSet, peer: Member | None = None) -> None:
-        """Of these slots `peer` (None: everybody) knows by now, or we have let go of them ourselves."""
+        """Drop slots from `taken`: `peer` (None: every peer) knows of the move, or we have given them up."""
         _take_away(self.taken, slots, None if peer is None else [peer])
 
     def close_slots(self) -> None:
@@ -289,7 +287,7 @@ class ClusterState:
 
     @property
     def quorum(self) -> int:
-        """How many of them are a majority."""
+        """The size of a majority of the primaries that serve slots."""
         return self.size // 2 + 1
 
     def greatest_epoch(self) -> int:
@@ -330,7 +328,7 @@ class ClusterState:
         assert not self.given or not self.given & (self.me.slots | slots_of(self.importing))
         assert all([*self.leaving.values(), *self.taken.values()])
         assert not SlotSet.joined(self.leaving.values()) - self.me.slots
-        SlotSet.joined(self.taken.values())  # which asserts that none comes from two members
+        SlotSet.joined(self.taken.values())  # asserts that no slot comes from two members
 
     def _check_ownership(self) -> None:
         owners = [member for member in self._order if member.slots]
@@ -343,7 +341,7 @@ class ClusterState:
 def _take_away(
     slots_by_peer: dict[Member, SlotSet], slots: SlotSet, peers: list[Member] | None = None
 ) -> None:
-    """Take slots from some peers' sets, or from all."""
+    """Remove slots from the sets of the given peers, or of all peers."""
     for peer in list(slots_by_peer) if peers is None else peers:
         if left := slots_by_peer[peer] - slots:
             slots_by_peer[peer] = left
@@ -352,6 +350,6 @@ def _take_away(
 
 
 def slots_of(open_slots: Iterable[int]) -> SlotSet:
-    """The set of some slot numbers; free of cost when there are none."""
+    """A SlotSet of the given slot numbers; costs nothing when there are none."""
     numbers = list(open_slots)
     return SlotSet(numbers) if numbers else NO_SLOTS

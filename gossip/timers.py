@@ -1,8 +1,8 @@
-"""When something is next due: a heap of deadlines, so that waiting costs nothing per member.
+"""A heap of deadlines, so that waiting costs nothing per member.
 
-Each key (a member, or the name of one of the core's own duties) has at most one deadline. Moving a deadline
-leaves its old entry in the heap, which is dropped when it comes up; a deadline that moves later is best left
-alone, and what it wakes looks again and asks for a new one.
+Each key (a member, or one of the core's own duties) has at most one deadline. Moving a deadline leaves its
+old entry in the heap, to be dropped when it reaches the top. Prefer not to postpone a deadline: let it fire,
+and let its handler check again and set a new one.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Timers(Generic[K]):
         self._count = 0
 
     def at(self, key: K, due_ms: int) -> None:
-        """Set the key's deadline, whatever it was."""
+        """Set the key's deadline, replacing any previous one."""
         if self._due.get(key) == due_ms:
             return
         self._due[key] = due_ms
@@ -34,7 +34,7 @@ class Timers(Generic[K]):
             heapify(self._heap)
 
     def by(self, key: K, due_ms: int) -> None:
-        """Let the key come up at this time at the latest."""
+        """Make the key due at this time at the latest."""
         current_ms = self._due.get(key)
         if current_ms is None or due_ms < current_ms:
             self.at(key, due_ms)
@@ -43,7 +43,7 @@ class Timers(Generic[K]):
         self._due.pop(key, None)
 
     def next_ms(self) -> int | None:
-        """The earliest deadline, or None when nothing is awaited."""
+        """The earliest deadline, or None if there is none."""
         heap = self._heap
         while heap:
             due_ms, _, key = heap[0]
@@ -53,7 +53,7 @@ class Timers(Generic[K]):
         return None
 
     def pop(self, now_ms: int) -> K | None:
-        """One key whose time has come, and its deadline is gone; None when there is no more."""
+        """Return one key that is due and remove its deadline; None if no key is due."""
         heap = self._heap
         while heap and heap[0][0] <= now_ms:
             due_ms, _, key = heappop(heap)

@@ -1,6 +1,6 @@
 """The byte layout of the cluster bus: `encode` and `decode` a message, and cut a stream into frames.
 
-All integers are big endian. A frame is one of two shapes, told apart by the top bit of its type:
+All integers are big endian. A frame has one of two shapes, distinguished by the top bit of its type:
 
     full header, 2256 bytes:  "RCmb" · length · version · port · type · gossip count · current epoch ·
                               config epoch · offset · sender · slots · replica of · ip · extension count ·
@@ -18,15 +18,15 @@ What follows the full header depends on the type:
     MODULE                module id · payload length · type · payload
     AUTH and MFSTART      nothing
 
-The history, the run and the number of replicas are our own, where Redis reserves bytes and sends zeros.
+The history, the run id and the replica count are our additions, in bytes that Redis reserves and zeroes.
 
-Only PUBLISH, PUBLISHSHARD and MODULE come light (Valkey); a light message names no sender.
+Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender.
 
 An extension's type means one thing to Redis and another to Valkey:
 
     type   Redis                     Valkey, and Shoal
     0      host name                 host name
-    1      name for people           name for people
+    1      human node name           human node name
     2      forgotten node            forgotten node
     3      shard id                  shard id
     4      secret of Redis nodes     IPv4 address for clients
@@ -34,16 +34,15 @@ An extension's type means one thing to Redis and another to Valkey:
     6, 7                             port for clients, TLS port for clients: 2 bytes each
     8                                availability zone
 
-The sender's flags in the same frame tell which it is: who understands light messages sets 2048 there, and
-speaks Valkey's dialect. Valkey has had both since 8.0, Redis neither. The same holds for what we send: see
-`gossip.messages.Dialect`. By the secret, Redis nodes log in at each other, and they agree on the smallest one
-that they have heard of; each hears it of all others, so nobody else need pass it on, and we never do. Slots
-move between them and us by it (`node.slot_migration`).
+The sender's flags in the same frame decide which applies: a node that understands light messages sets 2048
+there, and speaks Valkey's dialect. Valkey has had both since 8.0, Redis has neither. The same holds for what
+we send: see `gossip.messages.Dialect`. Redis nodes authenticate to each other with the secret, and agree on
+the smallest one they have heard of. Each hears it directly from all the others, so we never need to forward
+it. We use it to move slots between Redis nodes and ours (`node.slot_migration`).
 
-What a peer sends is not trusted: whatever does not fit is a `WireError`, for which its link is dropped, and
-text is held to characters that cannot break a line of nodes.conf. What a newer peer may add ends no link: a
-frame of an unknown type is skipped, as Redis does, and so is an extension that is not known here or makes no
-sense.
+Input from a peer is not trusted. Anything malformed is a `WireError`, which drops the link, and text is
+limited to characters that cannot break a line of nodes.conf. A newer peer's additions do not drop the link:
+we skip a frame of an unknown type, as Redis does, and also an unknown or malformed extension.
 
 Source: the Redis cluster specification, "Cluster bus"; the frames in tests/fixtures/bus.
 """
@@ -119,7 +118,7 @@ _EXT_AVAILABILITY_ZONE = 8
 _NO_ID = bytes(ID_BYTES)
 _is_id = re.compile(rb"[0-9a-f]{40}").fullmatch
 _is_text = re.compile(rb"[0-9A-Za-z._:%/-]*").fullmatch
-# What separates fields in nodes.conf; Valkey lets names have it.
+# The field separators of nodes.conf; Valkey allows them in names.
 _separators = re.compile(r"[\s,\x00-\x1f\x7f]")
 
 
@@ -209,7 +208,7 @@ def _full_frame(
     return head + body
 
 
-@lru_cache(maxsize=64)  # a node says the same for hours
+@lru_cache(maxsize=64)  # a node's extensions rarely change
 def _encode_extensions(extensions: Extensions) -> tuple[int, bytes]:
     """The number of extensions and their bytes, in the order in which Redis and Valkey write them."""
     found: list[tuple[int, bytes]] = [
@@ -262,8 +261,8 @@ def _ip_bytes(ip: str) -> bytes:
 def decode(frame: bytes) -> Message | None:
     """The message of one whole frame, or None for a well-formed frame of a type this version does not know.
 
-    Raises WireError with what is wrong: signature, version, length, gossip or extensions beyond the frame, an
-    id or a text that is none.
+    Raises WireError for a bad signature, version or length, for gossip or extensions that overrun the frame,
+    and for an invalid id or text.
     """
     if len(frame) < LIGHT_HEADER_BYTES:
         raise WireError(f"a frame of {len(frame)} bytes is shorter than any header")
@@ -360,7 +359,7 @@ def _decode_heartbeat(
             body[:gossip_bytes]
         )
     ]
-    # Without the flag the count of extensions means nothing: older peers leave anything there.
+    # Without the flag the extension count is meaningless: older peers leave garbage there.
     if not header.message_flags & MessageFlag.EXT_DATA:
         extension_count = 0
     said = bytes(body[gossip_bytes:])
@@ -391,11 +390,11 @@ _NO_EXTENSIONS = Extensions()
 
 _REMEMBERED_BYTES_MAX = 512
 _as_before = lru_cache(maxsize=1024)(_decode_extensions)
-"""What short extensions say; every member sends its own with each heartbeat."""
+"""Caches the decoding of short extensions, which every member repeats with each heartbeat."""
 
 
 class _FoundExtensions:
-    """Collects extensions; of a kind sent twice the last one counts, but every forgotten node does."""
+    """Collects extensions. If a type repeats, the last one wins, but all forgotten nodes are kept."""
 
     def __init__(self, kinds: dict[int, tuple[str, Callable[[bytes], str | int]]]) -> None:
         self._kinds = kinds
@@ -491,7 +490,7 @@ def _id(data: bytes) -> NodeId:
 
 
 _slots = lru_cache(maxsize=1024)(SlotSet.from_bitmap)
-"""A member claims the same with each heartbeat, and its replicas claim it too."""
+"""Cached, because a member repeats its claim with each heartbeat, and so do its replicas."""
 
 
 @lru_cache(maxsize=8192)
@@ -502,7 +501,7 @@ def _ip(data: bytes) -> str:
 
 
 def _name(data: bytes) -> str:
-    """A name that people gave: any UTF-8, and `_` for what nodes.conf could not hold."""
+    """A human-chosen name: any UTF-8, with `_` replacing the characters that nodes.conf cannot hold."""
     return _separators.sub("_", _c_string(data).decode("utf-8", "replace"))
 
 
@@ -528,7 +527,7 @@ def _forgotten(data: bytes) -> ForgottenNode:
 
 
 def _client_ip(version: type[IPv4Address | IPv6Address]) -> Callable[[bytes], str]:
-    """Reads an address that clients are sent to, so it must be one."""
+    """A reader that validates an IP address, since clients will be sent to it."""
 
     def read(data: bytes) -> str:
         text = _text(data)
@@ -553,7 +552,7 @@ _COMMON: dict[int, tuple[str, Callable[[bytes], str | int]]] = {
     _EXT_HUMAN_NODENAME: ("human_nodename", _name),
     _EXT_SHARD_ID: ("shard_id", _id),
 }
-"""What an extension is called in `Extensions`, and how it is read."""
+"""By extension type: its field in `Extensions`, and its reader."""
 _REDIS = _COMMON | {_EXT_SECRET: ("secret", _id)}
 _VALKEY = _COMMON | {
     _EXT_CLIENT_IPV4: ("client_ipv4", _client_ip(IPv4Address)),
@@ -568,10 +567,10 @@ _VALKEY = _COMMON | {
 
 
 class FrameReader:
-    """Cuts what one link brings into messages.
+    """Splits one link's byte stream into messages.
 
-    A frame's first 16 bytes are checked as soon as they are there, so that at most one frame of a permitted
-    length is ever held. `ignored_count` counts the frames of unknown types.
+    A frame's first 16 bytes are checked as soon as they arrive, so at most one frame of a permitted length is
+    ever buffered. `ignored_count` counts the frames of unknown types.
     """
 
     def __init__(self) -> None:
@@ -581,8 +580,8 @@ class FrameReader:
     def feed(self, data: bytes) -> Iterator[Message]:
         """The messages that `data` completes, in order.
 
-        Raises WireError at the first frame that is wrong, behind the messages before it; the link is then of
-        no more use. What is not iterated over comes with the next call.
+        Raises WireError at the first invalid frame, after yielding the messages before it; the link is then
+        unusable. Messages that the caller does not consume come with the next call.
         """
         self._buffer += data
         return self._messages()

@@ -1,5 +1,5 @@
-"""Which replica takes over: one that answers, whose data are not stale, by priority, then by how much of the
-stream it has, then by run id, so that every sentinel would choose the same.
+"""Chooses the replica to promote. It must answer and have fresh data. Candidates rank by priority, then by
+replication offset, then by run id, so that every sentinel would choose the same one.
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/, "Replica selection and
 priority"
@@ -15,13 +15,13 @@ _DOWN_AFTERS = 10
 
 
 def choose(state: State, master: Master, now_ms: int) -> Replica | None:
-    """None when there is no suitable one."""
+    """The best replica, or None if none is suitable."""
     suitable = [each for each in master.replicas.values() if is_suitable(state, master, each, now_ms)]
     return min(suitable, key=_rank, default=None)
 
 
 def _rank(replica: Replica) -> tuple[int, int, bool, bool, str]:
-    """Among equals one that is a primary already: a fail-over that its leader did not end is gone on with."""
+    """Among equals, prefers a replica that is already a primary, to complete an unfinished fail-over."""
     promoted = replica.role_reported is Role.MASTER
     return replica.priority, -replica.offset, not promoted, not replica.run_id, replica.run_id
 
@@ -31,7 +31,7 @@ def is_suitable(state: State, master: Master, replica: Replica, now_ms: int) -> 
     if replica.is_down or not link.is_open or replica.priority == 0:
         return False
     if replica.was_master and master.role_reported is Role.MASTER:
-        return False  # it has come back, and lacks what its successor was told
+        return False  # a former primary that came back lacks its successor's writes
     if now_ms - link.ok_ms > _PINGS_UNANSWERED * periods.ping_period:
         return False
     news_ms = (

@@ -1,9 +1,9 @@
-"""The lines `sentinel …` of sentinel.conf ⇄ the state. The first word is left out here.
+"""Converts between the `sentinel …` lines of sentinel.conf and the state. The leading word is left out here.
 
-The order of lines does not matter: primaries are read first, then what is said about them. What Redis writes
-is read, and the other way round.
+The order of lines does not matter: primaries are read first, then the lines about them. We read the files
+that Redis writes, and Redis reads ours.
 
-Source: sentinel.conf of Redis 7.0, its texts of errors included.
+Source: sentinel.conf of Redis 7.0, including its error messages.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from gossip.sentinel.settings import Globals, MasterSettings
 
 Words = Sequence[str]
 Resolve = Callable[[str], Address | None]
-"""A host as it is written → an address with port 0; None for one that cannot be resolved."""
+"""Maps a host, as written, to an address with port 0; None if it cannot be resolved."""
 
 UNRECOGNIZED = "Unrecognized sentinel configuration statement."
 NO_SUCH_MASTER = "No such master with specified name."
@@ -27,7 +27,7 @@ _INT_MAX = 2**31 - 1
 
 
 class ConfError(Exception):
-    """`line` counts the given lines from 0."""
+    """`line` is the index of the offending line among the given lines, from 0."""
 
     def __init__(self, reason: str, line: int) -> None:
         super().__init__(reason)
@@ -36,14 +36,14 @@ class ConfError(Exception):
 
 
 class Refusal(Exception):  # noqa: N818
-    """A value that cannot be; the text says why."""
+    """An invalid value; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outside:
-    """What reading needs to know of the machine."""
+    """What the reader needs to know about the machine."""
 
-    resolve: Callable[[str, bool], Address | None]  # a host, whether names may be resolved
+    resolve: Callable[[str, bool], Address | None]  # takes a host, and whether names may be resolved
     is_program: Callable[[str], bool]
 
 
@@ -168,7 +168,7 @@ class _Reader:
 
 
 def set_global(settings: Globals, name: str, value: str) -> None:
-    """A line about the sentinel, or SENTINEL CONFIG SET. Raises Refusal."""
+    """Applies a line about the sentinel itself, or SENTINEL CONFIG SET. Raises Refusal."""
     if name == "announce-port":
         settings.announce_port = number_of(value, 0, 65535, f"Invalid announce-port: '{value}'")
     elif name in _SWITCHES:
@@ -178,7 +178,7 @@ def set_global(settings: Globals, name: str, value: str) -> None:
 
 
 def value_of(settings: Globals, name: str) -> str:
-    """As it is written in the file."""
+    """The setting's value as written in the file."""
     value = getattr(settings, _SWITCHES.get(name, name.replace("-", "_")))
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
 
@@ -186,7 +186,7 @@ def value_of(settings: Globals, name: str) -> str:
 def set_option(
     settings: MasterSettings, option: str, values: Words, is_program: Callable[[str], bool]
 ) -> bool:
-    """A line about a primary, or SENTINEL SET. False for no option; raises Refusal for a value."""
+    """Applies a primary's line, or SENTINEL SET. False for an unknown option; Refusal for a bad value."""
     value = values[0]
     if option == "rename-command":
         settings.renamed_commands[value.upper()] = values[1]
@@ -241,7 +241,7 @@ GLOBAL_SETTINGS = (
     "resolve-hostnames", "announce-hostnames", "announce-ip", "announce-port",
     "sentinel-user", "sentinel-pass",
 )  # fmt: skip
-"""Those that SENTINEL CONFIG can change."""
+"""The settings that SENTINEL CONFIG can change."""
 _OF_ITSELF = (*GLOBAL_SETTINGS, "deny-scripts-reconfig")
 
 
@@ -271,7 +271,7 @@ _FIRST = frozenset(("monitor",))
 
 
 def written(state: State, settings: Globals) -> Iterator[tuple[str, ...]]:
-    """The lines that a sentinel needs to go on where it was."""
+    """The lines that a sentinel needs to resume after a restart."""
     yield "myid", state.run_id
     for master in state.masters.values():
         yield from _of_master(master, settings)

@@ -1,7 +1,7 @@
 """What the parts of the sentinel's core share: the state, the time, and what has been decided so far.
 
-An input of the core sets `now_ms`; its parts change the state and note effects; `take` hands the batch over
-in the order that `gossip.sentinel.effects` promises.
+Each input to the core sets `now_ms`. The core's parts change the state and record effects, and `take` returns
+the batch in the order that `gossip.sentinel.effects` promises.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class Context:
     settings: Globals
     rng: Random
     now_ms: int
-    tilt_ms: int = 0  # since when we do not trust our own time, 0 while we do
+    tilt_ms: int = 0  # when TILT started; 0: not in TILT
     timers: Timers[Link | Master] = field(default_factory=Timers)
     local: list[Local] = field(default_factory=list)
     network: list[Network] = field(default_factory=list)
@@ -29,19 +29,19 @@ class Context:
     news_wanted: bool = False
 
     def save(self) -> None:
-        """Before anybody hears of what follows from it."""
+        """Request a save before any consequence of the change is sent."""
         self.save_wanted = True
 
     def save_news(self) -> None:
-        """Something was learned that binds us to nothing."""
+        """Request a save soon, for information that commits us to nothing."""
         self.news_wanted = True
 
     def look_at(self, what: Link | Master) -> None:
-        """Something may have to be done about it, now."""
+        """Schedule an immediate check of a link or primary."""
         self.timers.by(what, self.now_ms)
 
     def event(self, level: Level, type: str, about: Instance | str, more: str = "", of: str = "") -> None:
-        """`more` stands behind the description; `of` is the primary's name where `about` is text."""
+        """`more` is appended to the description; `of` is the primary's name when `about` is a string."""
         if isinstance(about, str):
             self.local.append(Event(level, type, about, of))
             return
@@ -53,11 +53,11 @@ class Context:
         self.local.append(Log(level, text))
 
     def shown(self, address: Address) -> str:
-        """The host as others are told it."""
+        """The host as we announce it."""
         return address.hostname if self.settings.announce_hostnames and address.hostname else address.ip
 
     def describe(self, instance: Instance, master: Master) -> str:
-        """As in events: `slave 10.0.0.2:6379 10.0.0.2 6379 @ mymaster 10.0.0.1 6379`."""
+        """The description used in events: `slave 10.0.0.2:6379 10.0.0.2 6379 @ mymaster 10.0.0.1 6379`."""
         at = instance.address
         text = f"{instance.role.value} {instance.name} {self.shown(at)} {at.port}"
         if instance is master:

@@ -1,23 +1,23 @@
 """The sentinel's core: what one sentinel knows, and what it does when something happens.
 
-A state machine without input or output of its own, like `gossip.core`. An adapter tells it what happened and
-when, fetches the effects with `drain` and carries them out in order (`gossip.sentinel.effects`).
+A state machine without I/O, like `gossip.core`. An adapter reports what happened and when, fetches the
+effects with `drain`, and carries them out in order (`gossip.sentinel.effects`).
 
-    core.opened(link, now_ms) / failed(…) / closed(…)    what became of a connection
+    core.opened(link, now_ms) / failed(…) / closed(…)    a connection's state changed
     core.answered(link, complaint, now_ms)               PING was answered
     core.informed(link, report, now_ms)                  INFO, parsed
     core.hello(hello, now_ms)                            heard on a channel, or published to us
-    core.asked(question, now_ms)                         another sentinel's question; the reply
-    core.heard_answer(link, master, question, answer, …) another's reply to ours
+    core.asked(question, now_ms)                         another sentinel's question; returns the reply
+    core.heard_answer(link, master, question, answer, …) another sentinel's reply to our question
     core.tick(now_ms)                                    at `next_deadline_ms()` at the latest
-    core.monitor(…), core.failover(…), …                 an operator's order
+    core.monitor(…), core.failover(…), …                 an operator's command
 
-Times are milliseconds of a clock that does not jump. `drain` follows each input; the reply to a question
-leaves when the effects of it have been carried out, Persist first.
+Times are milliseconds on a clock that does not jump. Call `drain` after each input. Send the reply to a
+question only after its effects have been carried out, Persist first.
 
-The parts, each with its theory on top: links (connections, and what a refused one means), detector (SDOWN,
-ODOWN, TILT), discovery (who is there, and who is the primary), election, choice, failover, shepherd (who has
-gone astray), operator.
+The parts each open with their theory: links (connections, and what a refused one means), detector (SDOWN,
+ODOWN, TILT), discovery (replicas, sentinels and the current primary), election, choice, failover, shepherd
+(misconfigured replicas), operator.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Sentinel:
     """One sentinel. `state` is for reading; only the core changes it."""
 
     def __init__(self, settings: Globals, state: State, rng: Random, now_ms: int) -> None:
-        """Take up the work with what `state` brings from the file."""
+        """Start up with the `state` loaded from the file."""
         ctx = self._ctx = Context(state, settings, rng, now_ms)
         self.state = state
         self.settings = settings
@@ -58,7 +58,7 @@ class Sentinel:
         self._operator = Operator(ctx, self._links, self._discovery, self._failovers)
         self._operator.begin()
 
-    # the frame around every input; the frequent ones have it written out, since it costs as much as they do
+    # the wrapper around every input; frequent inputs inline it, since it costs as much as they do
 
     @contextmanager
     def _input(self, now_ms: int) -> Iterator[Context]:
@@ -80,7 +80,7 @@ class Sentinel:
                 self._failovers.look(what)
                 self._shepherd.look(what)
 
-    # what happens
+    # inputs
 
     def tick(self, now_ms: int) -> None:
         """Time has passed."""
@@ -96,7 +96,7 @@ class Sentinel:
         return alive_ms if due_ms is None else min(due_ms, alive_ms)
 
     def opened(self, link_id: LinkId, now_ms: int) -> None:
-        """There is a connection, and we are logged in."""
+        """The connection is open and authenticated."""
         with self._input(now_ms) as ctx:
             if (link := ctx.state.links.get(link_id)) is not None:
                 self._links.opened(link)
@@ -104,7 +104,7 @@ class Sentinel:
                     ctx.look_at(ctx.master_of(user))
 
     def failed(self, link_id: LinkId, now_ms: int, *, refused: bool) -> None:
-        """There is none; `refused`: by a host on which nobody listens."""
+        """The connection attempt failed; `refused`: the host answered that nothing listens there."""
         with self._input(now_ms) as ctx:
             if (link := ctx.state.links.get(link_id)) is not None:
                 self._links.failed(link, refused=refused)
@@ -126,7 +126,7 @@ class Sentinel:
         self._settle()
 
     def informed(self, link_id: LinkId, report: Report | None, now_ms: int) -> None:
-        """The reply to INFO; None when it was none."""
+        """The reply to INFO; None if it was not a valid one."""
         with self._input(now_ms) as ctx:
             link = ctx.state.links.get(link_id)
             if link is None:
@@ -139,7 +139,7 @@ class Sentinel:
             ctx.look_at(link)
 
     def hello(self, hello: Hello, now_ms: int) -> None:
-        """Another sentinel, or we ourselves, published this."""
+        """A hello message arrived, from another sentinel or from this one."""
         self._detector.pass_time(now_ms)
         self._election.heard_from(hello.run_id, hello.current_epoch)
         self._discovery.hello(hello)
@@ -175,7 +175,7 @@ class Sentinel:
     # the operator
 
     def monitor(self, name: str, address: Address, settings: MasterSettings, now_ms: int) -> None:
-        """SENTINEL MONITOR. Raises SentinelError, as do all orders."""
+        """SENTINEL MONITOR. Raises SentinelError, like all commands."""
         with self._input(now_ms):
             self._operator.monitor(name, address, settings)
 
@@ -196,18 +196,18 @@ class Sentinel:
             self._operator.failover(name)
 
     def set_options(self, name: str, settings: MasterSettings, told: list[str], now_ms: int) -> None:
-        """SENTINEL SET; `told` is what events say of each option."""
+        """SENTINEL SET; `told` holds the event text for each option."""
         with self._input(now_ms):
             self._operator.set_options(name, settings, told)
 
     def settings_changed(self, now_ms: int, *, log_in_anew: bool = False) -> None:
-        """SENTINEL CONFIG SET or DEBUG has changed settings, perhaps those that others let us in with."""
+        """SENTINEL CONFIG SET or DEBUG changed settings, perhaps our credentials for other sentinels."""
         with self._input(now_ms):
             self._operator.settings_changed(log_in_anew=log_in_anew)
 
     def check_quorum(self, name: str) -> tuple[int, bool, bool]:
-        """SENTINEL CKQUORUM: how many sentinels are usable, whether they are enough to call the primary down,
-        and to let one of them lead a fail-over.
+        """SENTINEL CKQUORUM: the number of usable sentinels, whether they are enough to declare the primary
+        down, and whether they are enough to elect a fail-over leader.
         """
         master = self._operator.master(name)
         usable = 1 + sum(not (peer.is_down or peer.link.dead) for peer in master.peers.values())
@@ -221,7 +221,7 @@ class Sentinel:
     # reading
 
     def drain(self) -> list[Effect]:
-        """What is to be done now, in order."""
+        """The pending effects, in order."""
         return self._ctx.take()
 
     @property
@@ -234,9 +234,9 @@ class Sentinel:
         return self._ctx.now_ms
 
     def shown(self, address: Address) -> str:
-        """The host as others are told it."""
+        """The host as we announce it."""
         return self._ctx.shown(address)
 
     def describe(self, instance: Instance) -> str:
-        """As in events."""
+        """The instance's description, as used in events."""
         return self._ctx.describe(instance, self._ctx.master_of(instance))

@@ -1,16 +1,16 @@
-"""Who is down: in our own view (SDOWN), in that of a quorum (ODOWN), and whether our view is worth anything
-(TILT).
+"""Failure detection: down in our own view (SDOWN), down in a quorum's view (ODOWN), and whether our view can
+be trusted (TILT).
 
 An instance is down for us after `down-after-milliseconds` without a valid answer, or as soon as its host
-refuses connections that it used to accept (`gossip.sentinel.links`). A primary is down, too, when it says for
-long that it is a replica, or when it loads its data anew for longer than `master-reboot-down-after-period`.
+refuses connections that it used to accept (`gossip.sentinel.links`). A primary is also down when it has long
+reported itself a replica, or when it reloads its data for longer than `master-reboot-down-after-period`.
 
-One sentinel's view moves nobody. While a primary is down for us we ask the others, at once and then again and
-again, and it is objectively down when as many as its quorum say so.
+One sentinel's view triggers nothing. While a primary is down for us we ask the other sentinels, at once and
+then repeatedly. It is objectively down when a quorum of sentinels says so.
 
-When more time has passed between two of our own steps than can be explained, we were stopped, or the machine
-was. What we know is as old as that: silence is counted anew, and until answers have had time to come we
-watch, but neither judge nor act.
+An inexplicably long gap between two of our own steps means that the process or the machine was stopped. Our
+knowledge is then out of date, so the silence timers restart. Until answers have had time to arrive we keep
+monitoring, but neither judge nor act.
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
@@ -34,7 +34,7 @@ class Detector:
     # in our own view
 
     def judge(self, link: Link) -> None:
-        """See whether those behind a link are down, and when to look again."""
+        """Check whether the instances on a link are down, and schedule the next check."""
         ctx = self._ctx
         if ctx.tilt_ms:
             return
@@ -49,7 +49,7 @@ class Detector:
                     ctx.timers.by(link, due_ms)
 
     def _down_at_ms(self, user: Instance) -> int:
-        """From when on it counts as down if nothing changes."""
+        """The time from which the instance counts as down if nothing changes."""
         ctx, link = self._ctx, user.link
         master = ctx.master_of(user)
         if link.dead:
@@ -83,10 +83,10 @@ class Detector:
             ctx.look_at(user.link)
         ctx.look_at(ctx.master_of(user))
 
-    # in that of a quorum
+    # in a quorum's view
 
     def ask_others(self, master: Master) -> None:
-        """Whether it is down for them too; the first questions follow each other quickly."""
+        """Ask the other sentinels whether the primary is down; the first questions repeat quickly."""
         ctx = self._ctx
         if not master.is_down:
             return
@@ -106,7 +106,7 @@ class Detector:
         ctx.timers.by(master, master.ask_ms)
 
     def weigh(self, master: Master) -> None:
-        """Count who says that the primary is down."""
+        """Count the sentinels that report the primary down, and update ODOWN."""
         ctx = self._ctx
         holds_ms = WORD_HOLDS_PERIODS * ctx.state.periods.ask_period
         agree = 0
@@ -125,10 +125,10 @@ class Detector:
                 master.not_before_ms = 0
             ctx.event(Level.WARNING, "-odown", master)
 
-    # whether our view is worth anything
+    # whether our view can be trusted
 
     def pass_time(self, now_ms: int) -> None:
-        """Set the time, and notice that we were stopped."""
+        """Set the time, and enter TILT if we were stopped."""
         ctx = self._ctx
         gap_ms = now_ms - ctx.now_ms
         ctx.now_ms = max(now_ms, ctx.now_ms)
@@ -145,7 +145,7 @@ class Detector:
         ctx.tilt_ms = ctx.now_ms
 
     def leave_tilt(self) -> int | None:
-        """When to ask again whether it is over; None when it is."""
+        """Leave TILT if it is over. Returns when to check again, or None if not in TILT any more."""
         ctx = self._ctx
         if not ctx.tilt_ms:
             return None

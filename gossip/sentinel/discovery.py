@@ -1,8 +1,8 @@
-"""Who is there: replicas by the INFO of their primary, other sentinels by their hello, and who the primary is
-by the greatest configuration epoch that anybody has told.
+"""Discovers replicas from their primary's INFO, other sentinels from their hello messages, and the current
+primary from the greatest config epoch announced.
 
-A sentinel is known by its run id under each primary. One that comes back with another address, or another run
-id at the same address, replaces what was known.
+Under each primary, a sentinel is known by its run id. A sentinel that comes back with another address, or
+with another run id at the same address, replaces the old entry.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Discovery:
     # what a server says of itself
 
     def informed(self, user: Instance, report: Report) -> None:
-        """Take in the INFO of a primary or replica."""
+        """Apply the INFO of a primary or replica."""
         ctx = self._ctx
         master = ctx.master_of(user)
         user.info_ms = ctx.now_ms
@@ -62,13 +62,13 @@ class Discovery:
         replica.announced = report.announced
 
     def add_replica(self, master: Master, address: Address) -> Replica | None:
-        """None when it is known, or the primary itself."""
+        """The new replica; None if the address is already known, or is the primary's."""
         ctx = self._ctx
         if address in master.replicas or address == master.address:
             return None
         for known in list(master.replicas.values()) if address.hostname else ():
             if (known.address.hostname, known.address.port) == (address.hostname, address.port):
-                del master.replicas[known.address]  # its name has another address now
+                del master.replicas[known.address]  # its host name resolves to another address now
                 self._links.leave(known)
         link = ctx.state.new_link(address, ctx.now_ms)
         replica = self._put_replica(master, address, link.id)
@@ -111,7 +111,7 @@ class Discovery:
         self._compare(master, peer, hello)
 
     def _compare(self, master: Master, peer: Peer, hello: Hello) -> None:
-        """Two that are equally right about where a primary is mean two primaries: somebody has to look."""
+        """Warn of two addresses under one config epoch: there are two primaries, and an operator must act."""
         contradicts = hello.config_epoch == master.config_epoch and hello.master != master.address
         if contradicts and not peer.contradicts:
             self._ctx.log(
@@ -145,7 +145,7 @@ class Discovery:
         return peer
 
     def add_peer(self, master: Master, run_id: str, address: Address) -> Peer:
-        """It shares the link that we have to this sentinel because of other primaries."""
+        """Add a sentinel, sharing any link that we already have to it for other primaries."""
         ctx = self._ctx
         shared = [
             other.peers[run_id].link
@@ -167,7 +167,7 @@ class Discovery:
     # a new primary
 
     def switch(self, master: Master, new: Address, *, leads: bool) -> None:
-        """Clients are sent to `new` from now on; who was the primary is to become its replica."""
+        """Send clients to `new` from now on; the old primary is to become its replica."""
         ctx = self._ctx
         old, old_link, old_run_id = master.address, master.link, master.run_id
         ctx.save()
@@ -210,7 +210,7 @@ class Discovery:
         self._links.publish_everywhere(master)
 
     def _forget_fall(self, master: Master) -> None:
-        """What was known of the old primary's failure."""
+        """Clear the state of the old primary's failure."""
         master.sdown_ms = master.odown_ms = master.rebooted_ms = 0
         master.not_before_ms = 0
         master.waits_for = ""

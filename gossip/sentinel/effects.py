@@ -1,7 +1,7 @@
 """What the sentinel's core wants done: the values that `Core.drain()` returns, to be carried out in order.
 
-A batch begins with Persist when anything changed that must survive, so that nothing is said to anybody that a
-crash could undo: neither a vote nor an event. Events and scripts follow, then what goes over the network.
+A batch starts with Persist if durable state has changed, so that we never send a vote or an event that a
+crash could undo. Events and scripts follow, then the network effects.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from gossip.sentinel.model import Address, LinkId
 
 
 class Level(Enum):
-    """Of an event in the log; those at WARNING run the notification script, and DEBUG is not published."""
+    """An event's log level. WARNING events run the notification script; DEBUG events are not published."""
 
     DEBUG = "debug"
     VERBOSE = "verbose"
@@ -24,8 +24,8 @@ class Level(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Persist:
-    """Write sentinel.conf, synced to disk, before any later effect; or, if not `at_once`, soon: what is only
-    known of others would be found again.
+    """Write sentinel.conf and sync it before any later effect. Without `at_once`, soon is enough: the change
+    only concerns other instances, and would be discovered again.
     """
 
     at_once: bool
@@ -33,8 +33,8 @@ class Persist:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """`type` is the channel that it is published on (`+sdown`), `text` the message. `master` is the name of
-    the primary that it concerns, "" for none: whose notification script hears of it.
+    """`type` is the channel to publish on (`+sdown`), and `text` the message. `master` names the primary
+    concerned, whose notification script gets the event; "" for none.
     """
 
     level: Level
@@ -45,7 +45,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Log:
-    """A line for people, which is not an event."""
+    """A log line that is not an event."""
 
     level: Level
     text: str
@@ -63,9 +63,9 @@ class ReconfigureClients:
 
 @dataclass(frozen=True, slots=True)
 class Open:
-    """Connect, log in, and at a server subscribe to hello messages; report `opened` or `failed`.
+    """Connect, authenticate, and on a server subscribe to hello messages; report `opened` or `failed`.
 
-    `master` names the primary by whose settings it is spoken to.
+    `master` names the primary whose settings apply to the connection.
     """
 
     link: LinkId
@@ -112,8 +112,8 @@ class PublishHello:
 
 @dataclass(frozen=True, slots=True)
 class Follow:
-    """REPLICAOF this address, NO ONE without one; the server's clients are disconnected, so that they ask
-    anew where the primary is. INFO is asked for behind it.
+    """Send REPLICAOF with this address, or NO ONE without one, followed by INFO. The server's clients are
+    disconnected, so that they look up the primary again.
     """
 
     link: LinkId
@@ -122,8 +122,8 @@ class Follow:
 
 @dataclass(frozen=True, slots=True)
 class HandOver:
-    """FAILOVER TO the replica: the primary holds writes back until the replica has everything, and changes
-    places with it. Report `handed_over`.
+    """Send FAILOVER TO the replica: the primary pauses writes until the replica has caught up, then swaps
+    roles with it. Report `handed_over`.
     """
 
     link: LinkId

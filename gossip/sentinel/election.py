@@ -1,18 +1,18 @@
-"""Who leads a fail-over: the sentinel that a majority voted for in an epoch.
+"""Elects the leader of a fail-over: the sentinel that a majority voted for in an epoch.
 
-Each sentinel has one vote for each primary in each epoch. It gives it to the first who asks, itself included,
-and keeps it: a vote is on disk before anybody hears of it. A candidate takes the next epoch, votes for itself
-and asks all others. With the votes of a majority of all sentinels, and of as many as the quorum, it leads; so
-no epoch has two leaders.
+Each sentinel has one vote per primary and epoch. It votes for the first candidate that asks, itself included,
+and never changes its vote: the vote is on disk before it is sent. A candidate takes the next epoch, votes for
+itself and asks all the others. It leads if its votes reach both a majority of all sentinels and the quorum,
+so no epoch has two leaders.
 
-*Who asks first.* Candidates that ask at the same moment split the votes. So each waits for its turn, by the
-order of run ids among those that are up, some milliseconds for each place. Whoever has voted for another
-waits for the end of that fail-over, and no longer than its leader lives.
+*Taking turns.* Candidates that ask at the same moment split the votes. So each waits some milliseconds for
+every live sentinel with a smaller run id. A sentinel that has voted for another waits until that fail-over
+ends or its leader dies.
 
-*A file from yesterday.* A sentinel that was started with an old file does not know whom it has voted for
-since. It votes only in epochs above all that others know of, and not before enough others have spoken that
-one of them must know of every election that its vote has decided; or until any such election is over. This
-holds as long as a majority has its files: what nobody remembers cannot be told.
+*An outdated file.* A sentinel started with an old file does not know how it has voted since. So it votes only
+in epochs above all that the others know of, and only after hearing from enough others that one of them must
+know of every election its vote decided. These limits end once any such election must be over. This is safe as
+long as a majority has kept its files: a vote that nobody remembers cannot be recovered.
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/, "Configuration epochs"
 """
@@ -39,7 +39,7 @@ class Election:
     # voting
 
     def heard_from(self, run_id: RunId, epoch: int) -> None:
-        """Another sentinel has shown which epoch it knows of."""
+        """Record the epoch that another sentinel has reported."""
         if not self._sure and run_id not in self._heard:
             self._heard.add(run_id)
             self._floor = max(self._floor, epoch)
@@ -54,7 +54,7 @@ class Election:
         return self._sure or (enough and epoch > self._floor)
 
     def vote(self, master: Master, epoch: int, candidate: RunId) -> None:
-        """Give our vote, unless it was given."""
+        """Give our vote, unless we have already voted."""
         ctx = self._ctx
         state = ctx.state
         if epoch > state.current_epoch:
@@ -109,7 +109,7 @@ class Election:
                 ctx.network.append(AskOther(peer.link.id, master.name, question))
 
     def heard(self, peer: Peer, question: Question, answer: Answer) -> None:
-        """What another sentinel says of the primary, and whom it votes for."""
+        """Record another sentinel's view of the primary, and its vote."""
         if question.candidate != NOBODY:
             peer.answered_epoch = question.epoch
         peer.says_down = answer.is_down
@@ -122,7 +122,7 @@ class Election:
         return votes >= max(majority(len(master.peers) + 1), master.settings.quorum)
 
     def is_lost(self, master: Master, epoch: int) -> bool:
-        """Whether those who have not voted yet cannot change it."""
+        """Whether we cannot win even with all outstanding votes."""
         votes = self._votes(master, epoch)
         mine = votes.get(self._ctx.state.run_id, 0)
         left = sum(peer.answered_epoch < epoch != peer.leader_epoch for peer in master.peers.values())

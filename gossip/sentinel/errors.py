@@ -1,10 +1,10 @@
-"""What the core refuses."""
+"""Errors of the sentinel's core."""
 
 from __future__ import annotations
 
 
 class SentinelError(Exception):
-    """An operator's order that cannot be done. `code` is the first word of the reply."""
+    """An operator's command that cannot be carried out. `code` is the first word of the reply."""
 
     def __init__(self, text: str, code: str = "ERR") -> None:
         super().__init__(text)

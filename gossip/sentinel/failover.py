@@ -1,19 +1,19 @@
-"""A fail-over, from the wish to lead it to the last replica that follows the new primary.
+"""A fail-over, from the leader election until the last replica follows the new primary.
 
     wait_start           we ask for votes
-    select_slave         we lead; the replicas say how much they have, and the best is chosen
-    send_slaveof_noone   it is told to be a primary
-    wait_promotion       it says that it is one: from here on the new configuration is everybody's
-    reconf_slaves        the other replicas are told to follow it, `parallel-syncs` at a time
+    select_slave         we lead; the replicas report their offsets, and we choose the best
+    send_slaveof_noone   we tell it to become a primary
+    wait_promotion       it reports that it is one: from here on the new configuration applies everywhere
+    reconf_slaves        we tell the other replicas to follow it, `parallel-syncs` at a time
 
-Clients are sent to the new primary as soon as it is one, not when the last replica follows it. A leader that
-dies before that leaves things as they were, and another sentinel begins anew; one that dies later leaves
-replicas astray, whom any sentinel leads back (`gossip.sentinel.shepherd`).
+Clients are sent to the new primary as soon as it is promoted, not when the last replica follows it. If the
+leader dies before that, nothing has changed, and another sentinel starts again. If it dies later, some
+replicas are left misconfigured, and any sentinel fixes them (`gossip.sentinel.shepherd`).
 
-*An operator's fail-over* finds the primary well. It is asked to give way by FAILOVER: it holds writes back
-until the replica has all of them, so nothing is lost. Where it knows no FAILOVER the replica is promoted as
-if the primary were dead. Votes are asked for, since they make sure that nobody else leads in this epoch;
-where no majority can be reached the operator's word is enough.
+*In an operator's fail-over* the primary is healthy. We send it FAILOVER, which pauses writes until the
+replica has all of them, so nothing is lost. If the primary does not support FAILOVER, the replica is promoted
+as if the primary were dead. We still ask for votes, to make sure that no other sentinel leads in this epoch.
+If no majority can be reached, the operator's command is enough.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from gossip.sentinel.links import Links
 from gossip.sentinel.model import Failover, Failure, Instance, Master, Reconfiguration, Replica, Role, Step
 
 ELECTION_MS = 1_000
-"""A sentinel that is there answers at once; without a majority by then we try again in another epoch."""
+"""A live sentinel answers at once; without a majority by then we try again in another epoch."""
 ORDERED_ELECTION_MS = 500
 OFFSETS_WAIT_MS = 100
 HAND_OVER_MS = 2_000
@@ -85,7 +85,7 @@ class Failovers:
             self.begin(master, ordered=False)
 
     def begin(self, master: Master, *, ordered: bool) -> None:
-        """Want to lead: take the next epoch and ask for votes."""
+        """Stand for leader: take the next epoch and ask for votes."""
         ctx = self._ctx
         ctx.state.current_epoch += 1
         epoch = ctx.state.current_epoch
@@ -105,7 +105,7 @@ class Failovers:
         if self._election.is_won(master, failover.epoch):
             self._lead(master, failover)
         elif failover.ordered and is_late and not is_lost:
-            # Nobody voted; a step wide enough keeps us out of the epoch of somebody on the other side.
+            # Nobody voted. A large random step avoids an epoch used on the other side of a partition.
             ctx.state.current_epoch += 1 + ctx.rng.randrange(_EPOCHS_APART)
             failover.epoch = ctx.state.current_epoch
             ctx.save()
@@ -133,7 +133,7 @@ class Failovers:
     # the new primary
 
     def _select(self, master: Master, failover: Failover) -> None:
-        """Offsets do not grow any more when the primary is dead, so the newest are the last."""
+        """Choose the replica. Offsets stop growing once the primary is dead, so fresh ones are final."""
         ctx = self._ctx
         due_ms = failover.changed_ms + OFFSETS_WAIT_MS
         if not failover.ordered and ctx.now_ms < due_ms and self._are_offsets_awaited(master):
@@ -152,7 +152,7 @@ class Failovers:
         self._go_to(master, failover, Step.SEND_SLAVEOF_NOONE, replica)
 
     def _are_offsets_awaited(self, master: Master) -> bool:
-        """Whether one that answers has not said yet how much it has got of the dead primary."""
+        """Whether a live replica has yet to report its offset since the primary went down."""
         return any(
             replica.link.info_pending and replica.info_ms < master.sdown_ms and not replica.is_down
             for replica in master.replicas.values()
@@ -174,7 +174,7 @@ class Failovers:
         self._go_to(master, failover, Step.WAIT_PROMOTION, replica)
 
     def handed_over(self, master: Master, refusal: str) -> None:
-        """What the primary said to FAILOVER; "" when it does so."""
+        """The primary's reply to FAILOVER; `refusal` is "" if it accepted."""
         ctx, failover = self._ctx, master.failover
         if not refusal or failover is None or not failover.handing_over or failover.promoted is None:
             return
@@ -220,8 +220,8 @@ class Failovers:
             self._recall(master)
 
     def _recall(self, master: Master) -> None:
-        """The old primary may only be paused. What waits in its socket is read before new clients are, so it
-        will hear that it is a replica as soon as it hears anything.
+        """Send REPLICAOF to the old primary, which may only be paused. It reads its existing sockets before
+        new clients, so the first thing it learns on resuming is that it is a replica.
         """
         for replica in master.replicas.values():
             if replica.was_master and replica.link.is_open:
@@ -258,7 +258,7 @@ class Failovers:
             ctx.timers.by(master, ctx.now_ms + ctx.state.periods.ping_period)
 
     def _follow_up(self, master: Master, replica: Replica) -> None:
-        """How far a replica is that was told to follow the new primary."""
+        """Track the progress of a replica that was told to follow the new primary."""
         ctx = self._ctx
         follows = replica.role_reported is Role.REPLICA and replica.master_address == master.address
         if follows and replica.reconfiguration in (Reconfiguration.NONE, Reconfiguration.SENT):

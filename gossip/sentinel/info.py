@@ -1,4 +1,4 @@
-"""The text of INFO → what a sentinel wants to know of a server."""
+"""Parses a server's INFO into the fields that a sentinel needs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _REPLICA = re.compile(r"slave\d+")
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Of a replica, `master` is whom it follows. `link_down_ms` is how long its link has been down."""
+    """For a replica, `master` is its primary, and `link_down_ms` is how long its link has been down."""
 
     run_id: str
     role: Role
@@ -26,7 +26,7 @@ class Report:
 
 
 def parse_info(text: str) -> Report | None:
-    """None when it does not tell a role: it is not a server's INFO."""
+    """None if the text has no role, and so is not a server's INFO."""
     fields: dict[str, str] = {}
     replicas = []
     for line in text.splitlines():

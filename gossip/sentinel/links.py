@@ -1,10 +1,10 @@
-"""Connections to those that are watched: opened, asked at their times, opened anew.
+"""Connections to the monitored instances: opening, polling and reopening them.
 
-A link has one deadline in the core's timers, its next duty. Everything that is due by then is done at once,
-so an idle primary costs a handful of wake-ups a second.
+A link has one deadline in the core's timers, for its next task. Everything due by then is done together, so
+an idle primary costs a handful of wake-ups a second.
 
-A refused connection is evidence. Where somebody had answered us, and a host refuses two connections at least
-`EVIDENCE_MS` apart, the process is dead: `Link.dead` says so long before its silence would.
+A refused connection is evidence. If an instance has answered before, and its host refuses two connections at
+least `EVIDENCE_MS` apart, the process is dead. `Link.dead` shows that long before a time-out would.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _PINGS_IN_DOWN_AFTER = 16
 _PING_PERIOD_MIN_MS = 100
 _SELDOM = 5
 _TOGETHER = ((300, 100), (100, 20))
-"""From how many milliseconds ahead a duty may be later by how many, so that many links wake us once."""
+"""Pairs (ahead, step) in ms: a deadline further ahead is rounded up to the step, so links share wake-ups."""
 _BUSY_INFO_MS = 1_000
 _OFFSETS_INFO_MS = 250
 _PROMOTION_INFO_MS = 20
@@ -60,7 +60,7 @@ class Links:
         ctx.timers.by(link, next_ms)
 
     def _wait_for_connection(self, link: Link) -> None:
-        """A host that is gone says nothing at all."""
+        """Time out the connection attempt, because a host that is gone never answers."""
         ctx = self._ctx
         due_ms = link.opened_ms + CONNECT_MS
         if ctx.now_ms < due_ms:
@@ -76,7 +76,7 @@ class Links:
         self._ctx.network.append(Open(link.id, link.address, master_name, link.to_sentinel))
 
     def _ping(self, link: Link, given_ms: int) -> int:
-        """One PING at a time: a server that hangs answers them all in the end."""
+        """Sends one PING at a time, because a hung server would eventually answer them all."""
         ctx = self._ctx
         period_ms = self._ping_period_ms(link, given_ms)
         if link.ping_pending:
@@ -89,14 +89,14 @@ class Links:
         return link.ping_ms + period_ms
 
     def _ping_period_ms(self, link: Link, given_ms: int) -> int:
-        """How finely the begin of a silence is known: for primaries, a small part of what they are given."""
+        """Sets how precisely the start of a silence is known; for primaries, a fraction of the time-out."""
         shortest_ms = min(self._ctx.state.periods.ping_period, given_ms)
         if isinstance(link.users[0], Master):
             return min(shortest_ms, max(_PING_PERIOD_MIN_MS, given_ms // _PINGS_IN_DOWN_AFTER))
         return shortest_ms
 
     def _given_ms(self, link: Link) -> int:
-        """How long its users may be silent, the most impatient one."""
+        """The shortest `down-after-milliseconds` among the link's users."""
         masters, users = self._ctx.state.masters, link.users
         if len(users) == 1:
             return masters[users[0].master_name].settings.down_after_ms
@@ -112,14 +112,14 @@ class Links:
         return link.info_ms + period_ms
 
     def ask_info(self, link: Link) -> None:
-        """Now, whenever it was asked for last."""
+        """Ask for INFO now, however recently it was last asked for."""
         if link.is_open and not link.info_pending:
             link.info_pending = True
             link.info_ms = self._ctx.now_ms
             self._ctx.network.append(AskInfo(link.id))
 
     def _info_period_ms(self, user: Instance) -> int:
-        """Seldom while all is well, often while we wait for what it will say."""
+        """Long while all is well, short while we wait for a change."""
         master = self._master(user)
         failover = master.failover
         period_ms = self._ctx.state.periods.info_period
@@ -140,7 +140,7 @@ class Links:
         return link.hello_ms + period_ms
 
     def publish(self, link: Link) -> None:
-        """Say who we are, and where each primary of this link is."""
+        """Publish a hello with our identity and the address of each primary on this link."""
         ctx = self._ctx
         if not link.is_open:
             return
@@ -157,12 +157,12 @@ class Links:
             ctx.network.append(PublishHello(link.id, hello))
 
     def publish_everywhere(self, master: Master) -> None:
-        """The configuration has changed, and everybody shall know at once."""
+        """Announce a changed configuration to all instances at once."""
         for instance in master.instances():
             self.publish(instance.link)
 
     def _reconnect(self, link: Link, given_ms: int) -> int:
-        """A connection on which nothing comes may be one that only we still have."""
+        """Reopen a silent connection, which may be half-open."""
         ctx = self._ctx
         due_ms = max(
             (link.silent_ms or ctx.now_ms) + given_ms // 2,
@@ -175,7 +175,7 @@ class Links:
             return ctx.now_ms + given_ms
         return due_ms
 
-    # what happens to them
+    # connection events
 
     def opened(self, link: Link) -> None:
         link.is_opening, link.is_open = False, True
@@ -185,7 +185,7 @@ class Links:
         self._ctx.look_at(link)
 
     def closed(self, link: Link) -> None:
-        """At once again: a process that is there has only thrown us out."""
+        """Reconnect at once: the process may be alive and have only disconnected us."""
         self._ended(link)
         link.retry_ms = self._ctx.now_ms
         self._ctx.look_at(link)
@@ -211,8 +211,8 @@ class Links:
         ctx.timers.by(link, link.retry_ms)
 
     def answered(self, link: Link, reply: str) -> None:
-        """A PING was answered: by who serves (PONG), will do so soon (LOADING), waits for its primary
-        (MASTERDOWN), or by who is there and of no use to anybody.
+        """A PING was answered. Valid replies are PONG (serving), LOADING (serving soon) and MASTERDOWN
+        (waiting for its primary). Any other means that the instance is up but unusable.
         """
         now_ms = self._ctx.now_ms
         complaint = "" if reply.partition(" ")[0] in ("PONG", "LOADING", "MASTERDOWN") else reply
@@ -230,12 +230,12 @@ class Links:
                 self._ctx.log(Level.WARNING, f"{link.address} does not serve us: {complaint}")
 
     def renew(self, link: Link) -> None:
-        """Connect anew, with other manners."""
+        """Reconnect, to apply new credentials or command names."""
         if link.is_open or link.is_opening:
             self._ctx.network.append(Close(link.id))
             self.closed(link)
 
-    # who uses them
+    # the instances that use them
 
     def use(self, link: Link, user: Instance) -> None:
         link.users.append(user)

@@ -1,8 +1,7 @@
 """What sentinels say to each other.
 
-`Hello` is published every two seconds on `__sentinel__:hello` at each watched server, and to each sentinel:
-who I am, and where the primary of this name is by the configuration of this epoch. `Question` and `Answer`
-are SENTINEL IS-MASTER-DOWN-BY-ADDR: is this primary down for you, and do I get your vote?
+`Hello` is published every two seconds on `__sentinel__:hello` at each monitored server, and to each sentinel.
+It identifies the sender, and gives a primary's name, address and config epoch. `Question` and `Answer`
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
@@ -23,7 +22,7 @@ _EPOCH_MAX = 2**64 - 1
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """`sentinel` is its sender's address; "" as ip means: the one by which the receiver reaches us."""
+    """`sentinel` is the sender's address; an empty ip stands for the one at which the receiver reaches us."""
 
     sentinel: Address
     run_id: RunId
@@ -41,7 +40,7 @@ class Hello:
 
     @classmethod
     def parse(cls, text: str) -> Hello | None:
-        """None for what is none: anybody may publish on the channel."""
+        """None if the text is not a valid hello: anybody may publish on the channel."""
         words = text.split(",")
         if len(words) != _FIELDS:
             return None
@@ -56,7 +55,7 @@ class Hello:
 
 
 def is_master_name(name: str) -> bool:
-    """Whether a hello can carry it."""
+    """Whether a hello can carry the name."""
     return _NAME.fullmatch(name) is not None
 
 
@@ -73,7 +72,7 @@ def _number(text: str) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """`candidate` is who wants to lead the fail-over in `epoch`, NOBODY when only an opinion is wanted."""
+    """`candidate` wants to lead the fail-over in `epoch`; it is NOBODY when no vote is requested."""
 
     master: Address
     epoch: int
@@ -82,9 +81,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """`leader` is who has the answering sentinel's vote in `leader_epoch`; NOBODY when no vote was asked
-    for.
-    """
+    """`leader` has the answering sentinel's vote in `leader_epoch`; NOBODY when no vote was requested."""
 
     is_down: bool
     leader: RunId = NOBODY

@@ -1,9 +1,9 @@
 """What a sentinel knows: primaries, their replicas, and the other sentinels that watch them.
 
-An *instance* is one of these as seen from here. How it answers is known of its *link*: the connection to its
-address. A sentinel that watches many primaries with us has one link, and an instance under each primary.
+An *instance* is one of these as seen from here. Its liveness is tracked on its *link*, the connection to its
+address. A sentinel that shares many primaries with us has one link, and one instance under each primary.
 
-The words of the wire and of files (master, slave, run id) are Redis's, since clients and scripts read them.
+The terms on the wire and in files (master, slave, run id) are Redis's, since clients and scripts read them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ NOBODY: RunId = ""
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """`ip` is what connections are made to. `hostname` is the name that it was given by, "" without one."""
+    """We connect to `ip`. `hostname` is the name that it was resolved from, or ""."""
 
     ip: str
     port: int
@@ -35,7 +35,7 @@ class Address:
 
 
 class Role(Enum):
-    """By the words of INFO and of events."""
+    """The values are the role names in INFO and in events."""
 
     MASTER = "master"
     REPLICA = "slave"
@@ -46,8 +46,8 @@ class Role(Enum):
 class Link:
     """The connection to one address. Times are 0 for what has not happened.
 
-    `silent_ms` is since when we wait in vain, for an answer to a PING or for a connection; 0 while we do not.
-    `dead`: connections are refused where somebody had answered us before.
+    `silent_ms` is when we started waiting for a PING's answer or for a connection; 0 while not waiting.
+    `dead`: the address used to answer, and now refuses connections.
     """
 
     id: LinkId
@@ -60,32 +60,32 @@ class Link:
     is_opening: bool = False
     opened_ms: int = 0
     retry_ms: int = 0
-    refused_ms: int = 0  # the first refusal since there was a connection
-    failures: int = 0  # to connect, in a row
+    refused_ms: int = 0  # the first refusal since the last connection
+    failures: int = 0  # consecutive failed connection attempts
     dead: bool = False
     ping_pending: bool = False
     ping_ms: int = 0
-    answered_ms: int = 0  # whatever the answer was
-    ok_ms: int = 0  # an answer of somebody who serves, or will soon
-    complaint: str = ""  # the answer of somebody who does not
+    answered_ms: int = 0  # the last answer of any kind
+    ok_ms: int = 0  # the last answer from an instance that serves, or soon will
+    complaint: str = ""  # the answer from an instance that does not serve
     info_pending: bool = False
-    info_ms: int = 0  # when it was asked for
-    hello_ms: int = 0  # when we published last
+    info_ms: int = 0  # when we last asked for INFO
+    hello_ms: int = 0  # when we last published a hello
 
 
 @dataclass(eq=False, slots=True)
 class Instance:
-    """Whatever is watched. `sdown_ms` is since when it counts as down for us, 0 while it does not."""
+    """A monitored server or sentinel. `sdown_ms` is when it entered SDOWN; 0 while it is up."""
 
     role: ClassVar[Role]
 
-    name: str  # of a primary its own, of a replica `ip:port`, of a sentinel its run id
+    name: str  # a primary's name, a replica's `ip:port`, or a sentinel's run id
     master_name: str
     address: Address
     link: Link
     run_id: RunId = ""
     sdown_ms: int = 0
-    # What its INFO says; a sentinel is not asked.
+    # From its INFO; sentinels are not asked for INFO.
     info_ms: int = 0
     role_reported: Role = Role.MASTER
     role_reported_ms: int = 0
@@ -96,7 +96,7 @@ class Instance:
 
 
 class Reconfiguration(Enum):
-    """How far a replica is on its way to the new primary, by the words of events and flags."""
+    """A replica's progress towards the new primary; the values appear in events and flags."""
 
     NONE = ""
     SENT = "reconf_sent"
@@ -108,38 +108,38 @@ class Reconfiguration(Enum):
 class Replica(Instance):
     role: ClassVar[Role] = Role.REPLICA
 
-    master_address: Address | None = None  # whom it says that it follows
+    master_address: Address | None = None  # the primary that it reports
     link_up: bool = False
-    link_down_ms: int = 0  # for how long its link to its primary has been down, when INFO came
+    link_down_ms: int = 0  # how long its link to its primary had been down at the last INFO
     priority: int = 100
     offset: int = 0
     announced: bool = True
     reconfiguration: Reconfiguration = Reconfiguration.NONE
-    ordered_ms: int = 0  # when we told it last whom to follow
-    strayed_ms: int = 0  # since when it follows somebody else, or nobody
+    ordered_ms: int = 0  # when we last sent it REPLICAOF
+    strayed_ms: int = 0  # since when it has followed the wrong primary, or none
     was_master: bool = False  # until it is seen to follow its successor
 
 
 @dataclass(eq=False, slots=True)
 class Peer(Instance):
-    """Another sentinel that watches the same primary. `says_down` is its word on the primary, of
-    `says_down_ms`; `leader` and `leader_epoch` tell whom it voted for.
+    """Another sentinel that monitors the same primary. `says_down` is its view of the primary as of
+    `says_down_ms`; `leader` and `leader_epoch` record its vote.
     """
 
     role: ClassVar[Role] = Role.SENTINEL
 
     hello_ms: int = 0
-    config_epoch: int = 0  # that of its last hello
-    contradicts: bool = False  # it knows another address of the primary, and is as right as we are
+    config_epoch: int = 0  # from its last hello
+    contradicts: bool = False  # it has another address for the primary under the same config epoch
     says_down: bool = False
     says_down_ms: int = 0
     leader: RunId = NOBODY
     leader_epoch: int = 0
-    answered_epoch: int = 0  # the last in which it has answered our wish to lead
+    answered_epoch: int = 0  # the last epoch in which it answered our vote request
 
 
 class Failure(IntFlag):
-    """What SENTINEL SIMULATE-FAILURE makes this sentinel suffer."""
+    """The failures that SENTINEL SIMULATE-FAILURE can inject."""
 
     CRASH_AFTER_ELECTION = 1
     CRASH_AFTER_PROMOTION = 2
@@ -149,7 +149,7 @@ NO_FAILURE = Failure(0)
 
 
 class Step(Enum):
-    """Where a fail-over is, by the words of SENTINEL MASTER and of events."""
+    """The steps of a fail-over; the values appear in SENTINEL MASTER and in events."""
 
     WAIT_START = "wait_start"
     SELECT_SLAVE = "select_slave"
@@ -160,7 +160,7 @@ class Step(Enum):
 
 @dataclass(eq=False, slots=True)
 class Failover:
-    """One that we lead, or want to. `changed_ms` is when its step began."""
+    """A fail-over that we lead, or want to lead. `changed_ms` is when its current step started."""
 
     epoch: int
     started_ms: int
@@ -168,12 +168,12 @@ class Failover:
     ordered: bool  # by an operator
     step: Step = Step.WAIT_START
     promoted: Replica | None = None
-    handing_over: bool = False  # the old primary was asked to give way in good order
+    handing_over: bool = False  # the old primary was sent FAILOVER, for an orderly hand-over
 
 
 @dataclass(eq=False, slots=True)
 class Master(Instance):
-    """A primary by its name, whoever that is at present."""
+    """A named primary: whichever server currently has that role."""
 
     role: ClassVar[Role] = Role.MASTER
 
@@ -183,15 +183,15 @@ class Master(Instance):
     config_epoch: int = 0
     leader: RunId = NOBODY  # whom we voted for
     leader_epoch: int = 0
-    led_epoch: int = 0  # in which we led a fail-over last
+    led_epoch: int = 0  # the last epoch in which we led a fail-over
     odown_ms: int = 0
     failover: Failover | None = None
     not_before_ms: int = 0  # no new attempt until then
     waits_for: RunId = NOBODY  # the leader whose fail-over we wait for
-    rebooted_ms: int = 0  # when it was noticed that its process is another one; 0 once it may count as up
-    attempts: int = 0  # to be elected, in vain and in a row
-    lacks_replica: bool = False  # the last fail-over found none that could take over
-    ask_ms: int = 0  # when others are asked next
+    rebooted_ms: int = 0  # when we noticed that it had restarted; 0 once it may count as up
+    attempts: int = 0  # consecutive lost elections
+    lacks_replica: bool = False  # the last fail-over found no suitable replica
+    ask_ms: int = 0  # when to ask the other sentinels next
     asks: int = 0
 
     def instances(self) -> Iterator[Instance]:
@@ -202,7 +202,7 @@ class Master(Instance):
 
 @dataclass(eq=False, slots=True)
 class State:
-    """All that a sentinel knows. What must survive a crash of it is in `gossip.sentinel.conf`'s lines."""
+    """All that a sentinel knows. `gossip.sentinel.conf` writes the part that must survive a crash."""
 
     run_id: RunId
     current_epoch: int = 0

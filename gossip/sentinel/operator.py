@@ -1,4 +1,4 @@
-"""What an operator orders, and what is taken up at the start."""
+"""The operator's commands, and start-up."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Operator:
         self._failovers = failovers
 
     def begin(self) -> None:
-        """At the start: connect to everybody that the file names."""
+        """At start: connect to every instance named in the file."""
         ctx = self._ctx
         ctx.save()
         for master in ctx.state.masters.values():
@@ -111,7 +111,7 @@ class Operator:
 
 
 def _manners(settings: MasterSettings) -> tuple[object, ...]:
-    """With what we log in, and speak to its servers."""
+    """The credentials and command names that we use with the primary's servers."""
     return settings.auth_user, settings.auth_pass, settings.renamed_commands
 
 

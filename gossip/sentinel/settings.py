@@ -1,4 +1,4 @@
-"""What can be set: times for all (SENTINEL DEBUG), and the settings of each primary (SENTINEL SET)."""
+"""Settings: global periods (SENTINEL DEBUG), and the options of each primary (SENTINEL SET)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class Periods:
-    """In milliseconds, in the order in which SENTINEL DEBUG tells them."""
+    """Periods in milliseconds, in the order in which SENTINEL DEBUG lists them."""
 
     info_period: int = 10_000
     ping_period: int = 1_000
@@ -26,7 +26,7 @@ class Periods:
 
 @dataclass(slots=True)
 class MasterSettings:
-    """Of one primary; the names are those of sentinel.conf."""
+    """The settings of one primary, named as in sentinel.conf."""
 
     quorum: int = 2
     down_after_ms: int = 30_000
@@ -42,8 +42,8 @@ class MasterSettings:
 
 @dataclass(slots=True)
 class Globals:
-    """Of the sentinel itself. `announce_ip` and `announce_port` are how others reach it; without an ip, it is
-    the one that a connection to them has on our side. `port` is where it listens.
+    """The sentinel's own settings. It listens on `port`, and others reach it at `announce_ip` and
+    `announce_port`. Without `announce_ip`, it announces the local address of its connection to them.
     """
 
     port: int = 26379

@@ -1,12 +1,13 @@
-"""Servers that follow nobody, or the wrong one, are led back to their primary.
+"""Reconfigures replicas that follow no primary, or the wrong one.
 
-A replica that calls itself a primary is one that was replaced and has come back, or one that another sentinel
-promotes at this moment. The first takes writes that nobody will have, so it is told at once, provided that we
-know the newest configuration: a majority of the sentinels has spoken lately, and none knew a greater epoch.
-The leader of the last fail-over goes first. With the second we wait as long as the news of it could take.
+A replica that reports itself a primary is either a replaced primary that has come back, or is being promoted
+by another sentinel right now. The first kind accepts writes that will be lost, so we reconfigure it at once,
+provided that our configuration is current: a majority of the sentinels has reported recently, and none knew a
+greater epoch. The leader of the last fail-over goes first. For the second kind we wait as long as news of the
+promotion could take.
 
-A replica that follows another server may be on its way: the leader of a fail-over redirects `parallel-syncs`
-at a time. It is left to that leader for as long as that may take, or lives.
+A replica that follows another server may be waiting its turn, since a fail-over leader redirects only
+`parallel-syncs` at a time. We leave it to that leader for as long as that may take, unless the leader dies.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class Shepherd:
         ctx.timers.by(master, ctx.now_ms + _ORDER_HOLDS_MS)
 
     def _is_well(self, master: Master) -> bool:
-        """Whether there is somebody to follow."""
+        """Whether the primary is healthy enough to be followed."""
         silent_ms = self._ctx.now_ms - (master.link.silent_ms or self._ctx.now_ms)
         is_primary = master.info_ms != 0 and master.role_reported is Role.MASTER
         return is_primary and not master.is_down and silent_ms < _SILENCE_MS
@@ -83,7 +84,7 @@ class Shepherd:
         return min(hellos_ms, master.settings.failover_timeout_ms)
 
     def _is_confirmed(self, master: Master) -> bool:
-        """Whether a majority, ourselves included, has told us lately of no newer configuration."""
+        """Whether a majority, ourselves included, has reported recently and knows no newer configuration."""
         ctx = self._ctx
         recent_ms = 3 * ctx.state.periods.publish_period // 2
         agree = 1 + sum(
