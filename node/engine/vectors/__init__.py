@@ -1,1 +1,1 @@
-"""Vector sets: vectors by name, and which of them are most alike."""
+"""Vector sets: named vectors with similarity search."""

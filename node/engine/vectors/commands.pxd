@@ -1,4 +1,4 @@
-"""How the commands of vector sets name what others tell, too."""
+"""The names of the vector forms, which other modules also report."""
 
 from node.engine.vectors.nodes cimport Graph
 

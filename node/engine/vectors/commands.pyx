@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands on members of a vector set. VSIM, which looks for similar ones, is in similar.pyx; what a set tells of itself in info.pyx.
+"""Commands on the members of a vector set. VSIM is in similar.pyx, VINFO and the listings are in info.pyx.
 
-A set whose last member goes takes its key with it. As in Redis nobody is notified of changes, but of a key that is new. CAS,
-by which Redis looks for neighbours in a thread, changes nothing here.
+Removing the last member deletes the key. As in Redis, changes cause no keyspace notification, except for a
+new key. CAS, which makes Redis search for neighbours in a thread, has no effect here.
 
 Source: Redis 8's pages of these commands, and its replies.
 """
@@ -41,14 +41,14 @@ cdef enum:
 cdef struct Options:  # of VADD
     int form
     int64_t links, effort
-    int attributes  # the word that has them; 0: none are given
+    int attributes  # index of SETATTR's value; 0 without SETATTR
 
 
 # Writing
 
 
 cdef bint _read_options(Request request, int word, Options* options) noexcept nogil:
-    """False when the request is refused."""
+    """Parses VADD's options from `word` on; False if the request is refused."""
     options.form, options.links, options.effort, options.attributes = BYTES, USUAL_LINKS, USUAL_EFFORT, 0
     while word < request.count:
         if request.is_word(word, b"noquant"):
@@ -67,7 +67,7 @@ cdef bint _read_options(Request request, int word, Options* options) noexcept no
 
 
 cdef bint _read_value(Request request, int word, Options* options) noexcept nogil:
-    """An option with a value; False for none, or when the request is refused."""
+    """Parses an option that takes a value; False if the option is unknown or the request is refused."""
     if request.is_word(word, b"setattr"):
         options.attributes = word + 1
     elif request.is_word(word, b"ef"):
@@ -88,7 +88,7 @@ cdef bint _read_between(Request request, int word, int64_t least, int64_t most, 
 
 
 cdef bint _is_alike(Request request, const VectorSet* set, const Given* given, const Options* options) noexcept nogil:
-    """Whether a set can take a vector that is given so; False when the request is refused."""
+    """Whether the vector and options are compatible with the set; if not, refuses the request."""
     if set.graph.form != options.form:
         request.refuse(b"ERR asked quantization mismatch with existing vector set")
     elif set.graph.links_max != options.links:
@@ -112,7 +112,7 @@ cdef int vadd(Request request) noexcept nogil:
 
 
 cdef int _add(Request request, Given* given, int name) noexcept nogil:
-    """The rest of VADD, with the member's name at this word."""
+    """The rest of VADD, after the vector is parsed. `name` is the index of the member name argument."""
     cdef Options options
     cdef Key key
     cdef VectorSet* set
@@ -172,7 +172,7 @@ cdef int vsetattr(Request request) noexcept nogil:
 
 
 cdef int _read_member(Request request, Key* key, char** member) noexcept nogil:
-    """The record of the member that the second argument names, NULL when there is none; REFUSED for a key of another type."""
+    """Looks up the member named in argument 2 (NULL if missing). Returns REFUSED for another key type."""
     cdef int found = read_vector_set(request, key, 1)
     member[0] = NULL
     if found == FOUND:
@@ -250,10 +250,10 @@ cdef int _reply_vector(Request request, const Graph* graph, uint32_t place) noex
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
-MODULE = Flag.MODULE  # in Redis these commands come from one that is built in
+MODULE = Flag.MODULE  # in Redis these commands come from a built-in module
 OF_VECTORS = {"group": "module", "categories": []}
 READS = [key_at(1, RO | ACCESS)]
 

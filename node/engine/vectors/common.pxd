@@ -1,4 +1,4 @@
-"""What the commands of vector sets share: see common.pyx."""
+"""Helpers shared by the vector set commands: see common.pyx."""
 
 from libc.stdint cimport uint32_t
 
@@ -7,10 +7,10 @@ from node.engine.vectors.nodes cimport Point
 from node.engine.vectors.value cimport VectorSet
 
 
-cdef struct Given:  # a vector as a request has it
+cdef struct Given:  # a vector parsed from a request
     float* vector  # NULL: there is none
     uint32_t dimensions
-    uint32_t reduced  # the dimensions it is to be reduced to, 0: nothing was said
+    uint32_t reduced  # the target dimensions of REDUCE; 0 without REDUCE
 
 
 cdef int read_vector_set(Request request, Key* key, int word) noexcept nogil
@@ -28,5 +28,5 @@ cdef int reply_simple(Request request, const char* text) noexcept nogil
 
 
 cdef inline char map_head(Request request) noexcept nogil:
-    """What a reply of names with values begins with; its length counts both where it is an array."""
+    """The type byte of a map reply. In RESP2 it is an array, whose length counts both names and values."""
     return c"*" if request.version == 2 else c"%"

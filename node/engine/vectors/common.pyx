@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of vector sets share: how a vector is given, and a few replies."""
+"""Helpers shared by the vector set commands: key lookup, parsing vectors, and a few replies."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdio cimport snprintf
@@ -21,13 +21,13 @@ cdef enum:
 
 
 cdef int read_vector_set(Request request, Key* key, int word) noexcept nogil:
-    """The set whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type."""
+    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
     request.read(key, word)
     return of_type(request, key, is_vector_set)
 
 
 cdef int find_vector_set(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_vector_set`, but for writing: counts neither a hit nor a miss."""
     request.find(key, word)
     return of_type(request, key, is_vector_set)
 
@@ -36,8 +36,9 @@ cdef int find_vector_set(Request request, Key* key, int word) noexcept nogil:
 
 
 cdef int read_given(Request request, int word, Given* given, bint may_reduce) noexcept nogil:
-    """Reads `FP32 bytes` or `VALUES count number …`, where it `may_reduce` behind `REDUCE dimensions`; returns the word behind it, or
-    0 when the request is refused. `close_given` is to follow in either case.
+    """Parses `FP32 bytes` or `VALUES count number …`, after an optional `REDUCE dimensions` if `may_reduce`.
+
+    Returns the index of the next argument, or 0 if the request is refused. Call `close_given` in either case.
     """
     cdef int64_t number
     cdef double component
@@ -76,8 +77,9 @@ cdef int refuse_dimensions(Request request, const char* what, uint32_t given, co
 
 
 cdef bint fits(Request request, const VectorSet* set, Given* given, bint may_be_reduced) noexcept nogil:
-    """Reduces a vector as those of the set are, unless it may be so already; False when the request is refused, since it has other
-    dimensions.
+    """Applies the set's reduction to a vector. With `may_be_reduced`, also accepts an already reduced one.
+
+    Refuses the request and returns False if the dimensions do not match.
     """
     if set.given_dimensions and given.dimensions == set.given_dimensions:
         reduce(set, given.vector)
@@ -95,7 +97,7 @@ cdef bint fits(Request request, const VectorSet* set, Given* given, bint may_be_
 
 
 cdef float make_point(const VectorSet* set, Given* given, Point* point) noexcept nogil:
-    """Brings a vector into the set's form, in its own memory; returns the length it had."""
+    """Converts a vector to the set's form, in memory that `given` owns; returns its original length."""
     cdef size_t size = form_bytes(set.graph.form, set.graph.dimensions)
     cdef char* formed = <char*> allocate(size)
     cdef float length = give_form(set.graph.form, given.vector, given.dimensions, formed, &point.peak)
@@ -116,7 +118,7 @@ cdef int refuse_arity(Request request) noexcept nogil:
 
 
 cdef int reply_yes(Request request, bint is_so) noexcept nogil:
-    """1 or 0, which RESP3 has other signs for."""
+    """Replies with a boolean: 1 or 0 in RESP2, true or false in RESP3."""
     if request.version == 2:
         return request.reply_integer(is_so)
     return request.reply(b"#t\r\n" if is_so else b"#f\r\n", 4)

@@ -1,1 +1,1 @@
-"""Says that it reads and writes vector sets in RDB files, when it is imported."""
+"""Vector sets in RDB files. Importing this module registers the loader and the writer."""

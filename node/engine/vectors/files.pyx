@@ -1,14 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Vector sets in files: as values of the module that Redis 8 has for them, each number and string behind a letter of its kind.
+"""Vector sets in files, in the format of Redis 8's module: an opcode (`letter`) before each number or string.
 
-    dimensions, members, form with links, what else there is; the matrix, if vectors are reduced
-    of each member: its name; attributes, where any member has some; its vector; how many numbers follow, and these:
-        its ID, its highest layer; of each layer how many links it has, how many it may have, and their IDs; length and peak
+    header      dimensions, member count, form and link limit, flags; the matrix, if vectors are reduced
+    per member  its name; attributes, if any member has some; its vector; a count, then that many numbers:
+                its ID, its highest layer; per layer the link count, the link limit and the linked IDs;
+                length and peak
 
-Redis gives IDs as members are added. Here that of a place is one more, and the last place has the highest ID ever given, from which
-the next ones go on. Nodes are linked again as they were, so that loading searches for nothing.
+Redis assigns IDs as members are added. Here a node's ID is its index plus one, except that the last node gets
+the highest ID ever assigned, from which later IDs continue. Loading restores the links without searching.
 
-Source: payloads that redis-server 8.8 dumped; its module API for the letters.
+Source: payloads that redis-server 8.8 dumped; its module API for the opcodes.
 """
 
 from libc.math cimport sqrt
@@ -35,22 +36,22 @@ from node.engine.vectors.nodes cimport (
 from node.engine.vectors.value cimport MATRIX_MAX, VectorSet, find_member, new_member, new_vector_set, vector_set, vectors_type
 
 cdef enum:
-    MODULE = 7  # the code of such values
+    MODULE = 7  # the RDB type code of module values
 
-    # Letters
+    # Opcodes
     END = 0
     NUMBER = 2
     STRING_LETTER = 5
 
     HAS_MATRIX = 1
     HAS_ATTRIBUTES = 2
-    VERSION_SHIFT = 24  # of a node's numbers: 1 has for each layer what its farthest link is
-    LINKS_USUAL = 16  # where a file does not say it
+    VERSION_SHIFT = 24  # in a node's level number; version 1 adds each layer's farthest link
+    LINKS_USUAL = 16  # the default if the file gives none
 
     STEP_BYTES = 64 * 1024
-    LEAST_NUMBERS = 5  # of a node: without links it has its ID, its layer, two numbers for that, and what is last
+    LEAST_NUMBERS = 5  # per node: ID, level, two for the lowest layer, and one for length and peak
     LEAST_BYTES = 16  # of a member
-    QUICK_BYTES = 6  # of a number of 32 bits with its letter
+    QUICK_BYTES = 6  # of a 32-bit number with its opcode
 
 cdef uint32_t NOBODY = 0xFFFFFFFF
 
@@ -66,7 +67,7 @@ MODULE_ID <<= 10
 
 
 cdef inline float _sign(uint32_t row, uint32_t column, float scale) noexcept nogil:
-    """In the matrix by which vectors are reduced."""
+    """An element of the standard projection matrix."""
     return -scale if popcount(row & column) & 1 else scale
 
 
@@ -125,13 +126,13 @@ cdef void _put_node(Buffer* out, const Graph* graph, uint32_t place) noexcept no
         _put_number(out, graph.links_max if layer else 2 * graph.links_max)
         for at in range(count):
             _put_number(out, _id_of(graph, links[at]))
-    memcpy(&bits, &node.length, 4)  # the lowest bytes stand first
+    memcpy(&bits, &node.length, 4)  # little-endian
     memcpy(<char*> &bits + 4, &peak, 4)
     _put_number(out, bits)
 
 
 cdef void _put_head(Buffer* out, const VectorSet* set, bint compresses) noexcept nogil:
-    """All that stands before the members."""
+    """Writes the header: everything before the members."""
     cdef const Graph* graph = &set.graph
     write_length(out, MODULE_ID)
     _put_number(out, graph.dimensions)
@@ -150,7 +151,7 @@ cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t place, bint co
     if set.attribute_count:
         attributes = attributes_of(node_at(&set.graph, place), &size)
         _put_string(out, attributes, size, compresses)
-    _put_string(out, vector_at(&set.graph, place), set.graph.vector_bytes, False)  # which has nothing to save
+    _put_string(out, vector_at(&set.graph, place), set.graph.vector_bytes, False)  # vectors do not compress
     _put_node(out, &set.graph, place)
 
 
@@ -176,32 +177,32 @@ cdef enum:  # passes over all members, in this order
     MEMBERS = 0
     IDS
     LINKS
-    MUTUAL  # only where links were cut
+    MUTUAL  # only if links were dropped
     DONE
 
 
 cdef struct Draft:  # a set that is being read
-    Value head  # of a type of its own, so that who gives it up frees all of it
+    Value head  # has its own type, so that releasing an abandoned draft frees everything
     VectorSet* set
     uint64_t count
     int phase
     uint64_t done  # members, in this pass
-    Input members  # where the pass for links is
-    uint64_t balance  # a link adds a number that the same link in the other direction takes away
-    bint has_attributes, is_cut  # whether a node has lost links for want of room
-    uint32_t first  # the member of the highest layer, which gets the first place
-    uint64_t* ids  # by place
-    bint is_ours  # each but the last is its place and one, as we write them
-    uint32_t* places  # by ID, as a table with gaps
+    Input members  # the read position of the LINKS pass
+    uint64_t balance  # checksum: each link adds a hash that its reverse link subtracts
+    bint has_attributes, is_cut  # `is_cut`: a node had more links than fit
+    uint32_t first  # the member with the highest level, which becomes node 0
+    uint64_t* ids  # by node index
+    bint is_ours  # every ID but the last is its index plus one, as Shoal writes them
+    uint32_t* places  # open-addressing hash table from ID to node index
     uint64_t mask, secret
-    Buffer name, attributes, vector  # strings that were not there as they are
+    Buffer name, attributes, vector  # for strings that need decoding
 
 
 cdef Type _draft_type
 
 
 cdef inline bint _quick_number(Input* data, uint64_t* number) noexcept nogil:
-    """Reads one of up to 32 bits, as nearly all are; False for anything else."""
+    """Fast path: reads a number of up to 32 bits, as nearly all are; False for anything else."""
     cdef const unsigned char* at = data.at
     if data.end - at < QUICK_BYTES or at[0] != NUMBER:
         return False
@@ -236,7 +237,7 @@ cdef inline bint _string(Input* data, Buffer* room, Text* text) noexcept nogil:
 
 
 cdef bint _skip(Input* data) noexcept nogil:
-    """To behind the end."""
+    """Skips past the END opcode."""
     cdef uint64_t letter, number
     while True:
         while _quick_number(data, &number):
@@ -255,7 +256,7 @@ cdef bint _skip(Input* data) noexcept nogil:
 
 
 cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
-    """The one that Redis has now too is not kept."""
+    """Reads the projection matrix. It is kept only if it differs from the one that current Redis uses."""
     cdef Buffer room
     cdef Text text
     cdef uint64_t given
@@ -287,7 +288,7 @@ cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
 
 
 cdef bint _read_head(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
-    """All that stands before the members, which are in so many bytes at most. Makes the set."""
+    """Reads the header and creates the set. `bytes` is an upper bound on the size of the members."""
     cdef uint64_t dimensions, shape, more, links
     if not _number(data, &dimensions) or not _number(data, &draft.count) or not _number(data, &shape) or not _number(data, &more):
         return False
@@ -305,7 +306,7 @@ cdef bint _read_head(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
 
 
 cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil:
-    """A member with its vector, which gets a place and no links yet."""
+    """Reads a member and its vector into node `place`, without links for now."""
     cdef VectorSet* set = draft.set
     cdef Text name, attributes, vector
     cdef Point point
@@ -336,7 +337,7 @@ cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil
     return True
 
 
-# IDs, found by what they are
+# Looking up nodes by ID
 
 
 cdef inline uint64_t _bucket(const Draft* draft, uint64_t id) noexcept nogil:
@@ -356,7 +357,7 @@ cdef void _open_index(Draft* draft) noexcept nogil:
 
 
 cdef bint _index_id(Draft* draft, uint32_t place) noexcept nogil:
-    """False when it is there twice."""
+    """Adds a node's ID to the hash table; False if it is a duplicate."""
     cdef uint64_t bucket = _bucket(draft, draft.ids[place])
     draft.is_ours = draft.is_ours and (draft.ids[place] == place + 1 or place + 1 == draft.count)
     while draft.places[bucket] != NOBODY:
@@ -368,7 +369,7 @@ cdef bint _index_id(Draft* draft, uint32_t place) noexcept nogil:
 
 
 cdef inline uint32_t _place_of(const Draft* draft, uint64_t id) noexcept nogil:
-    """NOBODY for an ID that no member has, 0 for instance."""
+    """The node index for an ID; NOBODY if no member has that ID (0, for instance)."""
     cdef uint64_t bucket
     if draft.is_ours and id < draft.count:
         return <uint32_t> id - 1
@@ -382,7 +383,7 @@ cdef inline uint32_t _place_of(const Draft* draft, uint64_t id) noexcept nogil:
 
 
 cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint64_t* numbers) noexcept nogil:
-    """A node's links in a layer, as many as there is room for. `numbers` tells how many there still are."""
+    """Reads a node's links in one layer, keeping as many as fit. `numbers` counts the numbers left."""
     cdef const Graph* graph = &draft.set.graph
     cdef Node* node = node_at(graph, place)
     cdef uint32_t none, other, room = graph.links_max if layer else 2 * graph.links_max
@@ -414,7 +415,7 @@ cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint
 
 
 cdef bint _read_links(Input* data, Draft* draft, uint32_t place) noexcept nogil:
-    """A node's links, and what else is told of it. The member before that is known."""
+    """Reads a node's links, length and peak. Skips the member's strings, which were read earlier."""
     cdef Node* node = node_at(&draft.set.graph, place)
     cdef uint64_t letter, numbers, shape, ignored
     cdef float peak
@@ -448,7 +449,7 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t place) noexcept nogil:
 
 
 cdef bint _pass_member(Input* data, Draft* draft, uint32_t nth) noexcept nogil:
-    """What the present pass does with a member; False when something makes no sense."""
+    """Runs the current pass on one member; False if the data is invalid."""
     if draft.phase == MEMBERS:
         return _read_member(data, draft, nth)
     if draft.phase == IDS:
@@ -463,7 +464,7 @@ cdef bint _pass_member(Input* data, Draft* draft, uint32_t nth) noexcept nogil:
 
 
 cdef bint _end_pass(Input* data, Draft* draft) noexcept nogil:
-    """Goes on to the next one; False when something makes no sense."""
+    """Finishes the current pass and starts the next; False if the data is invalid."""
     cdef uint64_t letter
     if draft.phase == MEMBERS:
         if not read_length(data, &letter):
@@ -507,7 +508,7 @@ cdef bint _free_draft(void* value, size_t* _at) noexcept nogil:
 
 
 cdef bint _begin(Input* data, Loaded* value) noexcept nogil:
-    """Makes the draft. False as `Load` answers."""
+    """Creates the draft. False means the same as it does for `Load`."""
     cdef Input ahead = data[0]
     cdef Draft* draft
     cdef uint64_t module

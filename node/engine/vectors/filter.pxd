@@ -1,14 +1,14 @@
-"""Expressions on attributes: see filter.pyx."""
+"""Filter expressions on attributes: see filter.pyx."""
 
 from node.engine.buffer cimport Buffer
 from node.engine.vectors.json cimport Operand
 
 
-cdef struct Filter:  # zeros before it is read
-    Buffer steps  # a letter each
-    Buffer operands, items  # in the order of the steps; those of lists
-    Buffer waiting  # operators, while the expression is read
-    Buffer stack  # room for as many operands as there are at a time
+cdef struct Filter:  # must be zeroed before parsing
+    Buffer steps  # one character per step
+    Buffer operands, items  # `operands` are in step order; `items` are the elements of lists
+    Buffer waiting  # the operator stack during parsing
+    Buffer stack  # the evaluation stack, allocated for its maximum depth
 
 
 cdef bint read_filter(Filter* filter, const char* text, size_t size, size_t* error) noexcept nogil

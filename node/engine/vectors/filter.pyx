@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Expressions on attributes, by which a search chooses among members: `.year >= 1980 and .genre in ["drama", "crime"]`.
+"""Filter expressions on attributes for VSIM: `.year >= 1980 and .genre in ["drama", "crime"]`.
 
-An expression is read once and becomes steps for a machine with a stack: a letter for each operator, which takes one or two
-operands and leaves one, and letters for operands. How deep the stack gets is known before, so asking a member allocates
-nothing. One without a field that the expression names does not meet it.
+An expression is compiled once into steps for a stack machine. Each step is one character: either an operand,
+or an operator that pops one or two operands and pushes one. The stack depth is known in advance, so
+evaluation allocates nothing. A member does not match if it lacks a field that the expression names.
 
-Source: Redis 8's page on filtered search; its replies to expressions of all kinds, for which value counts as what.
+Source: Redis 8's page on filtered search; its replies to all kinds of expressions, for type conversions.
 """
 
 from libc.math cimport fmod, pow
@@ -18,7 +18,7 @@ from node.engine.vectors.json cimport (
 
 cdef enum:
     OPERATORS = 21
-    TERMS_MAX = 1 << 20  # operands, and operators that wait for theirs
+    TERMS_MAX = 1 << 20  # limit on operands, and on pending operators
 
     VALUE = 118  # `v`: the next operand
     FIELD = 46  # `.`: the field of that name
@@ -29,14 +29,14 @@ _names[:] = [
     b"(", b")", b"!", b"not", b"**", b"*", b"/", b"%", b"+", b"-", b">", b">=", b"<", b"<=", b"==", b"!=", b"in", b"and", b"&&",
     b"or", b"||",
 ]
-cdef const char* LETTERS = b"()!!^*/%+->g<l=ni&&||"  # their steps
-cdef const char* ORDER = b"776654443322222221100"  # of the names: who is higher comes first
+cdef const char* LETTERS = b"()!!^*/%+->g<l=ni&&||"  # the step for each name
+cdef const char* ORDER = b"776654443322222221100"  # the precedence of each name; higher binds tighter
 
 
-# Reading an expression
+# Parsing
 
 
-cdef struct Text:  # what is left of it
+cdef struct Text:  # the unparsed rest of the expression
     const char* at
     const char* end
 
@@ -63,7 +63,7 @@ cdef inline bint _is_operators(char letter) noexcept nogil:
 
 
 cdef char _operator(Text* text) noexcept nogil:
-    """The letter of an operator, VALUE for null, 0 for anything else. The longest that fits counts."""
+    """Parses the longest matching operator and returns its step; VALUE for null, 0 for anything else."""
     cdef size_t longest = 0, size, left = text.end - text.at
     cdef int nth, found = -1
     if left >= 4 and memcmp(text.at, b"null", 4) == 0 and (left == 4 or not _is_operators(text.at[4])):
@@ -76,7 +76,7 @@ cdef char _operator(Text* text) noexcept nogil:
     if found >= 0:
         text.at += longest
         return LETTERS[found]
-    while text.at < text.end and _is_operators(text.at[0]):  # where the error is
+    while text.at < text.end and _is_operators(text.at[0]):  # advance to the position that the error reports
         text.at += 1
     return 0
 
@@ -107,14 +107,14 @@ cdef bint _string(Text* text, Operand* found) noexcept nogil:
 
 
 cdef bint _single(Text* text, Operand* found) noexcept nogil:
-    """A number or a string."""
+    """Parses a number or a string."""
     if text.at < text.end and (text.at[0] == c'"' or text.at[0] == c"'"):
         return _string(text, found)
     return text.at < text.end and (_is_digit(text.at[0]) or text.at[0] == c"-") and _number(text, found)
 
 
 cdef bint _list(Filter* filter, Text* text, Operand* found) noexcept nogil:
-    """Strings and numbers in brackets, which stand among the operands from the place that `found` has as a number."""
+    """Parses a list of strings and numbers into `filter.items`. `found.number` is its first index there."""
     cdef Operand item
     found.kind, found.number, found.size = OPERANDS, <double> _count(&filter.items), 0
     text.at += 1
@@ -141,7 +141,7 @@ cdef inline size_t _count(const Buffer* operands) noexcept nogil:
 
 
 cdef char _term(Filter* filter, Text* text, char before, Operand* found) noexcept nogil:
-    """The letter of what comes next, an operand or an operator; 0 for neither."""
+    """Parses the next operand or operator and returns its step; 0 if it is neither."""
     cdef char letter = text.at[0]
     cdef char following = text.at[1] if text.at + 1 < text.end else 0
     if _is_digit(letter) or (letter == c"-" and _is_digit(following) and before != VALUE and before != FIELD and before != c")"):
@@ -161,7 +161,7 @@ cdef char _term(Filter* filter, Text* text, char before, Operand* found) noexcep
     return _operator(text)
 
 
-# Putting it in order
+# Operator precedence
 
 
 cdef inline int _order(char letter) noexcept nogil:
@@ -169,7 +169,7 @@ cdef inline int _order(char letter) noexcept nogil:
 
 
 cdef bint _take_waiting(Filter* filter, size_t* depth) noexcept nogil:
-    """The last operator that waits becomes a step; False when it lacks operands."""
+    """Pops the last pending operator and emits it as a step; False if it lacks operands."""
     cdef char letter = filter.waiting.start[filter.waiting.size - 1]
     cdef size_t taken = 1 if letter == c"!" else 2
     filter.waiting.size -= 1
@@ -181,7 +181,7 @@ cdef bint _take_waiting(Filter* filter, size_t* depth) noexcept nogil:
 
 
 cdef bint _put_operator(Filter* filter, char letter, size_t* depth) noexcept nogil:
-    """Operators before it that come first become steps."""
+    """Emits the pending operators that take precedence, then pushes this one."""
     cdef Buffer* waiting = &filter.waiting
     cdef char last
     while letter != c"(" and letter != c"!" and waiting.size:
@@ -200,8 +200,10 @@ cdef bint _put_operator(Filter* filter, char letter, size_t* depth) noexcept nog
 
 
 cdef bint read_filter(Filter* filter, const char* text, size_t size, size_t* error) noexcept nogil:
-    """Reads an expression, which must stay where it is; False with the place near which it is wrong. `close_filter` is to follow in
-    either case.
+    """Compiles an expression. The filter points into `text`, which must not move.
+
+    On a syntax error, returns False and sets `error` to its approximate offset. Call `close_filter` in either
+    case.
     """
     cdef Text left
     cdef Operand found
@@ -241,11 +243,11 @@ cdef void close_filter(Filter* filter) noexcept nogil:
     close(&filter.stack)
 
 
-# Asking a member
+# Evaluation
 
 
 cdef double _as_number(const Operand* one) noexcept nogil:
-    """What is none is 0."""
+    """Converts an operand to a number; 0 if it is not numeric."""
     cdef double number = one.number
     if one.kind == NUMBER:
         return number
@@ -259,7 +261,7 @@ cdef bint _is_true(const Operand* one) noexcept nogil:
 
 
 cdef bint _begins_with(const Operand* one, const char* text, const Operand* start, bint ends) noexcept nogil:
-    """Whether the string `start` stands at `text` in another; with `ends`, and nothing behind it."""
+    """Whether the string `start` occurs at `text` within `one`. With `ends`, it must also end `one`."""
     cdef const char* end = one.text + one.size
     cdef const char* wanted = start.text
     while wanted < start.text + start.size:
@@ -288,7 +290,7 @@ cdef bint _are_equal(const Operand* one, const Operand* other) noexcept nogil:
 
 
 cdef bint _is_in(const Filter* filter, const Operand* one, const Operand* other) noexcept nogil:
-    """Whether one operand is among those of a list, or a string a part of another."""
+    """Whether `one` is an element of the list `other`, or a substring of the string `other`."""
     cdef Operand rest = other[0], item
     cdef const Operand* items
     cdef size_t at
@@ -307,7 +309,7 @@ cdef bint _is_in(const Filter* filter, const Operand* one, const Operand* other)
 
 
 cdef double _outcome(const Filter* filter, char letter, const Operand* one, const Operand* other) noexcept nogil:
-    """Of an operator with two operands."""
+    """The result of a binary operator."""
     cdef double first, second
     if letter == c"=":
         return _are_equal(one, other)
@@ -340,7 +342,7 @@ cdef double _outcome(const Filter* filter, char letter, const Operand* one, cons
 
 
 cdef bint is_met(const Filter* filter, const char* json, size_t size) noexcept nogil:
-    """Whether attributes meet the expression."""
+    """Whether the attributes in `json` match the expression."""
     cdef Operand* top = <Operand*> filter.stack.start - 1
     cdef const Operand* operand = <const Operand*> filter.operands.start
     cdef size_t step

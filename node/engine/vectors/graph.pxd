@@ -1,4 +1,4 @@
-"""Nodes come into a graph, and leave it: see graph.pyx."""
+"""Adding nodes to a graph and removing them: see graph.pyx."""
 
 from libc.stdint cimport uint32_t
 

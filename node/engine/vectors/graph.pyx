@@ -1,12 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Nodes come into a graph, and leave it.
+"""Adding nodes to a graph and removing them.
 
-Links go both ways, so a node that leaves knows who is linked with it. A new one is linked with near nodes that lie in different
-directions: one is passed over that is nearer to a node chosen before than to the new one. Who gets too many links chooses
-anew among them in the same way, and keeps those without which the other would have few.
+Links are bidirectional, so a removed node knows which nodes link to it. A new node is linked to neighbours in
+different directions: a candidate is skipped if it is nearer to an already chosen node than to the new one. A
+node with too many links selects among them again in the same way, but keeps links to nodes that have few.
 
-In which layers a node is follows from how many were added before, and nothing is left to chance: the same commands make the
-same graph, on a primary, its replicas, and from a file.
+A node's level is derived from the number of nodes added before it, and nothing is random. So the same
+commands build the same graph on a primary, on its replicas, and when replayed from a file.
 
 Source: Malkov and Yashunin, Efficient and robust approximate nearest neighbor search using Hierarchical Navigable Small
 World graphs, algorithms 1 and 4.
@@ -26,11 +26,11 @@ from node.engine.vectors.search cimport approach, key_of, place_in, search_layer
 from node.engine.vectors.shared cimport last_goes, node_moved
 
 cdef enum:
-    SMALL_SHARE = 4  # of the links that a node should have, one keeps so great a part
+    SMALL_SHARE = 4  # thinning leaves a neighbour at least `links_max` / SMALL_SHARE links
 
-    # What bounds the work for nodes with thousands of links; usual ones have 32
-    COMPARED = 64  # others that a node is compared with
-    THINNED = 32  # nodes that one more is squeezed in at
+    # Bounds on the work for nodes with thousands of links; typical nodes have 32
+    COMPARED = 64  # maximum other nodes that a node is compared with
+    THINNED = 32  # maximum full neighbours thinned out to link a new node
 
 
 # Links
@@ -56,7 +56,7 @@ cdef inline void _set_degree(const Graph* graph, uint32_t place, int layer, uint
 
 
 cdef inline void _point(const Graph* graph, uint32_t place, int layer, uint32_t to) noexcept nogil:
-    """A link in one direction."""
+    """Adds a link in one direction."""
     cdef uint32_t count
     cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
     links[count] = to
@@ -64,13 +64,13 @@ cdef inline void _point(const Graph* graph, uint32_t place, int layer, uint32_t 
 
 
 cdef inline void _link(const Graph* graph, uint32_t one, uint32_t other, int layer) noexcept nogil:
-    """Both must have room."""
+    """Links two nodes in both directions. Both must have a free link slot."""
     _point(graph, one, layer, other)
     _point(graph, other, layer, one)
 
 
 cdef void _forget(const Graph* graph, uint32_t place, int layer, uint32_t gone) noexcept nogil:
-    """Removes a node's links to another, of which a strange file may have made several."""
+    """Removes a node's links to `gone`. An unusual file may have created duplicates."""
     cdef uint32_t count, at, kept = 0
     cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
     for at in range(count):
@@ -93,13 +93,14 @@ cdef bint _is_linked(const Graph* graph, uint32_t one, uint32_t other, int layer
     return False
 
 
-# Choosing them
+# Choosing links
 
 
 cdef uint32_t _choose(const Graph* graph, uint64_t* keys, size_t count, uint32_t wanted, uint64_t* rest) noexcept nogil:
-    """Puts those of the nodes near a place that lie in different directions before the others, up to `wanted`; returns how many.
+    """Moves up to `wanted` candidates in different directions to the front of `keys`; returns how many.
 
-    `keys` are in order. `rest` has room for as many; behind the chosen ones the others follow in order.
+    `keys` must be sorted. The others follow the chosen ones, still sorted. `rest` is scratch space for
+    `count` keys.
     """
     cdef uint32_t chosen = 0, left = 0, other
     cdef Point point
@@ -121,7 +122,7 @@ cdef uint32_t _choose(const Graph* graph, uint64_t* keys, size_t count, uint32_t
 
 
 cdef bint _thin_out(const Graph* graph, uint32_t place, int layer) noexcept nogil:
-    """Takes links from a node that has no room for another one, where both can do without; False when there is none."""
+    """Removes links from a full node where both ends can do without them; False if it removed none."""
     cdef uint64_t[2 * LINKS_MAX] keys, rest
     cdef uint32_t count, at, chosen, fewest = graph.links_max // SMALL_SHARE
     cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
@@ -139,12 +140,12 @@ cdef bint _thin_out(const Graph* graph, uint32_t place, int layer) noexcept nogi
 
 
 cdef inline bint _has_room(const Graph* graph, uint32_t place, int layer) noexcept nogil:
-    """For one link more, if need be in place of others."""
+    """Whether a node can take one more link. Thins out its links if necessary."""
     return _degree(graph, place, layer) < _room(graph, layer) or _thin_out(graph, place, layer)
 
 
 cdef void _squeeze_in(const Graph* graph, uint32_t place, uint32_t into, int layer) noexcept nogil:
-    """Links a node without links with one that has no room: it gets between that one and the farthest that this is linked with."""
+    """Inserts an unlinked node between the full node `into` and that node's farthest neighbour."""
     cdef uint32_t count, at, farthest = 0
     cdef uint32_t* links = links_in(graph, node_at(graph, into), layer, &count)
     cdef Point point = point_at(graph, into)
@@ -160,7 +161,7 @@ cdef void _squeeze_in(const Graph* graph, uint32_t place, uint32_t into, int lay
 
 
 cdef void _join(const Graph* graph, uint32_t place, int layer, uint64_t* keys, size_t count) noexcept nogil:
-    """Links a new node with some of those near it, whose keys are in order."""
+    """Links a new node to some of the candidates in `keys`, which must be sorted."""
     cdef uint64_t[8 * LINKS_MAX] rest
     cdef uint32_t at, near, thinned = 0
     count = min(count, <size_t> 8 * LINKS_MAX)
@@ -180,7 +181,7 @@ cdef void _join(const Graph* graph, uint32_t place, int layer, uint64_t* keys, s
 
 
 cdef int _level_of(const Graph* graph) noexcept nogil:
-    """Of the next node."""
+    """The level for the next node to be added."""
     cdef uint64_t state = graph.last_id
     cdef uint64_t drawn = next_random(&state)
     cdef int level = 0
@@ -191,7 +192,7 @@ cdef int _level_of(const Graph* graph) noexcept nogil:
 
 
 cdef void move_node(const Graph* graph, uint32_t place, uint32_t to) noexcept nogil:
-    """Lets a node change places with one that has no links."""
+    """Swaps the node at `place` with the node at `to`, which must have no links."""
     cdef Node* node = node_at(graph, place)
     cdef uint32_t count, near_count, at, other
     cdef uint32_t* links
@@ -230,11 +231,11 @@ cdef void _swap(char* one, char* other, size_t size) noexcept nogil:
 cdef uint32_t add_node(
     Graph* graph, Search* search, const Point* point, float length, char* record, size_t effort
 ) noexcept nogil:
-    """Adds a member's vector; `effort` is how many near ones are looked for. Returns its place, which the record has too."""
+    """Adds a member's vector, searching for `effort` neighbours. Returns its index, also set in `record`."""
     cdef int level = _level_of(graph), layer = graph.top
     cdef uint32_t place = new_node(graph, point, length, record, level), start = 0
     graph.last_id += 1
-    if place and level > graph.top:  # searches begin at the first place
+    if place and level > graph.top:  # searches start at node 0
         move_node(graph, 0, place)
         start, place = place, 0
     memcpy(value_of(record), &place, sizeof(place))
@@ -248,7 +249,7 @@ cdef uint32_t add_node(
     return place
 
 
-# Nodes that leave
+# Removing nodes
 
 
 cdef uint32_t _root(uint32_t* above, uint32_t at) noexcept nogil:
@@ -259,12 +260,12 @@ cdef uint32_t _root(uint32_t* above, uint32_t at) noexcept nogil:
 
 
 cdef void _mend(const Graph* graph, const uint32_t* near, uint32_t count, int layer) noexcept nogil:
-    """Links nodes with each other that have all lost a link to the same one: the nearest first, each once, and more often where
-    two would not be connected.
+    """Links the former neighbours of a removed node with each other, nearest pairs first.
 
-    Very many are compared with the next ones only.
+    Each gets one new link, or more where that is needed to connect them. If there are very many, each is
+    compared only with the ones that follow it closely in `near` (see COMPARED).
     """
-    cdef uint32_t[2 * LINKS_MAX] above  # who is connected, as a forest
+    cdef uint32_t[2 * LINKS_MAX] above  # a union-find forest of the connected nodes
     cdef char[2 * LINKS_MAX] is_mended
     cdef uint64_t* pairs = <uint64_t*> allocate(max(count, 1) * min(count, <uint32_t> COMPARED) * sizeof(uint64_t))
     cdef size_t pair_count = 0, at
@@ -293,7 +294,7 @@ cdef void _mend(const Graph* graph, const uint32_t* near, uint32_t count, int la
 
 
 cdef uint32_t _first_after(Graph* graph) noexcept nogil:
-    """Where searches are to begin when the first node leaves: one linked with it that is in the highest layer."""
+    """The new entry point for when node 0 is removed: its neighbour with the highest level."""
     cdef uint32_t count = 0, at, best = graph.count - 1
     cdef uint32_t* links
     cdef Node* node = node_at(graph, 0)
@@ -311,7 +312,7 @@ cdef uint32_t _first_after(Graph* graph) noexcept nogil:
 
 
 cdef void remove_node(Graph* graph, uint32_t place) noexcept nogil:
-    """Removes a node, whose record is the caller's to free."""
+    """Removes a node. The caller frees its record."""
     cdef uint32_t[2 * LINKS_MAX] near
     cdef Node* node = node_at(graph, place)
     cdef uint32_t count, at, first = _first_after(graph) if place == 0 and graph.count > 1 else 0
@@ -337,7 +338,7 @@ cdef void remove_node(Graph* graph, uint32_t place) noexcept nogil:
 
 
 cdef void make_mutual(const Graph* graph, uint32_t place) noexcept nogil:
-    """Removes a node's links in one direction, which a file leaves where nodes have more of them there than we have room for."""
+    """Removes a node's one-way links. Loading leaves these if a file has more links per node than fit."""
     cdef uint32_t count, at, kept
     cdef uint32_t* links
     cdef int layer

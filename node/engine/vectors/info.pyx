@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a vector set tells of itself: its members in alphabetical order or at random, its graph, its properties.
+"""Commands that report on a vector set: its members (sorted or random), its graph and its properties.
 
 Source: Redis 8's pages of these commands, and its replies.
 """
@@ -25,7 +25,7 @@ from node.registry.spec import ACCESS, FAST, READONLY, RO, Flag, compiled
 
 
 cdef enum:
-    REPEATS_MAX = 10000000  # members that one reply repeats
+    REPEATS_MAX = 10000000  # maximum members in a VRANDMEMBER reply with a negative count
 
 
 # The graph
@@ -134,7 +134,7 @@ cdef int vrandmember(Request request) noexcept nogil:
 
 
 cdef void _reply_different(Request request, const Graph* graph, uint32_t count) noexcept nogil:
-    """So many members, none of them twice, each choice of them as likely as any other (Floyd's algorithm)."""
+    """Replies with `count` distinct members; every subset is equally likely (Floyd's algorithm)."""
     cdef size_t size = (graph.count + 7) >> 3
     cdef unsigned char* chosen = <unsigned char*> allocate(size)
     cdef uint32_t last, place
@@ -156,7 +156,7 @@ cdef struct Bound:  # of names
 
 
 cdef bint _read_bound(Request request, int word, Bound* bound, const char* why) noexcept nogil:
-    """False when the request is refused."""
+    """Parses a range bound; refuses the request with `why` and returns False if it is invalid."""
     cdef const char* text = request.words[word]
     bound.name, bound.size = text + 1, request.sizes[word] - 1
     bound.kind = text[0] if request.sizes[word] else 0
@@ -170,7 +170,7 @@ cdef bint _read_bound(Request request, int word, Bound* bound, const char* why) 
 
 
 cdef Py_ssize_t _members_before(const VectorSet* set, const Bound* bound, char above) noexcept nogil:
-    """How many members come before a bound; of the kind `above` they include the one of that name."""
+    """The number of members before a bound. If its kind is `above`, an equal member counts too."""
     cdef const char* member
     cdef Py_ssize_t rank
     cdef Place place

@@ -3,17 +3,17 @@
 cdef enum:
     NUMBER = 0
     TEXT = 1
-    ESCAPED = 2  # the same with a backslash somewhere
-    ITEMS = 3  # an array, as it is written
+    ESCAPED = 2  # text that contains a backslash
+    ITEMS = 3  # a JSON array, unparsed
     NOTHING = 4  # null
     OPERANDS = 5  # a list in an expression
 
 
 cdef struct Operand:
     int kind
-    double number  # of a NUMBER; of OPERANDS: their place
-    const char* text  # of ITEMS behind the bracket
-    size_t size  # of OPERANDS: how many
+    double number  # for NUMBER: the value; for OPERANDS: the index of the first item
+    const char* text  # for ITEMS: starts after the opening bracket
+    size_t size  # for OPERANDS: the number of items
 
 
 cdef bint read_number(const char* text, size_t size, bint is_escaped, double* number) noexcept nogil

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Fields of attributes in JSON, read where they stand: nothing is copied, and no depth of brackets costs more than its letters.
+"""Reads fields of JSON attributes in place. Nothing is copied, and deep nesting costs nothing extra.
 
-As in Redis, only fields of the outermost object count, and only if they are a string, a number, true (1), false (0), null, or an
-array of these. What stands before a field is passed over without a look at what it is.
+As in Redis, only fields of the outermost object count, and only if they are a string, a number, true (1),
+false (0), null, or an array of these. Values before the wanted field are skipped without validation.
 
 Source: Redis 8's page on filtered search, and its replies to attributes of all kinds.
 """
@@ -16,7 +16,7 @@ cdef enum:
 cdef const char* NUMBER_LETTERS = b"0123456789+-.eE"
 
 
-# Letters
+# Characters
 
 
 cdef inline bint _is_space(char letter) noexcept nogil:
@@ -30,7 +30,7 @@ cdef inline const char* _behind_space(const char* at, const char* end) noexcept 
 
 
 cdef char next_letter(const char** text, bint is_escaped) noexcept nogil:
-    """The letter at `text`, which moves behind it."""
+    """Reads the character at `text`, resolving an escape, and advances `text` past it."""
     cdef char letter = text[0][0]
     text[0] += 1
     if is_escaped and letter == c"\\":
@@ -41,7 +41,7 @@ cdef char next_letter(const char** text, bint is_escaped) noexcept nogil:
 
 
 cdef bint read_number(const char* text, size_t size, bint is_escaped, double* number) noexcept nogil:
-    """Whether a text is a number as C reads it. Nothing is 0."""
+    """Parses a number as C's `strtod` does; False if the text is not one. An empty text is 0."""
     cdef char[NUMBER_BYTES_MAX] copied
     cdef const char* end = text + size
     cdef char* behind
@@ -56,11 +56,11 @@ cdef bint read_number(const char* text, size_t size, bint is_escaped, double* nu
     return behind[0] == 0
 
 
-# Passing over what is not asked for
+# Skipping values
 
 
 cdef const char* _behind_string(const char* at, const char* end) noexcept nogil:
-    """`at` is behind the first quote; NULL when there is no last one."""
+    """Skips a string; `at` is after the opening quote. NULL if there is no closing quote."""
     while at < end:
         if at[0] == c'"':
             return at + 1
@@ -69,7 +69,7 @@ cdef const char* _behind_string(const char* at, const char* end) noexcept nogil:
 
 
 cdef const char* _behind_brackets(const char* at, const char* end) noexcept nogil:
-    """Behind an array or an object; NULL when it does not end."""
+    """Skips an array or an object; NULL if it is not closed."""
     cdef char opens = at[0], closes = c"]" if at[0] == c"[" else c"}"
     cdef size_t depth = 0
     while at < end:
@@ -92,13 +92,13 @@ cdef const char* _behind_number(const char* at, const char* end) noexcept nogil:
 
 
 cdef const char* _behind_word(const char* at, const char* end, const char* word) noexcept nogil:
-    """NULL when it is not this word."""
+    """Skips the literal `word`; NULL if the text differs."""
     cdef size_t size = strlen(word)
     return at + size if <size_t> (end - at) >= size and memcmp(at, word, size) == 0 else NULL
 
 
 cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
-    """Behind any value; NULL when there is none."""
+    """Skips any value; NULL if there is none."""
     cdef const char* behind
     if at[0] == c'"':
         return _behind_string(at + 1, end)
@@ -118,7 +118,7 @@ cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
 
 
 cdef const char* _read_word(const char* at, const char* end, Operand* found) noexcept nogil:
-    """true, false or null."""
+    """Reads true, false or null."""
     cdef const char* behind = _behind_value(at, end)
     if behind == NULL or (behind < end and not _is_space(behind[0]) and strchr(b",]}", behind[0]) == NULL):
         return NULL
@@ -128,7 +128,7 @@ cdef const char* _read_word(const char* at, const char* end, Operand* found) noe
 
 
 cdef const char* _read_single(const char* at, const char* end, Operand* found) noexcept nogil:
-    """Reads a value that is not an array; returns what is behind it, or NULL."""
+    """Reads a value other than an array; returns its end, or NULL."""
     cdef const char* behind
     if at >= end:
         return NULL
@@ -148,11 +148,11 @@ cdef const char* _read_single(const char* at, const char* end, Operand* found) n
 
 
 cdef const char* _behind_array(const char* at, const char* end) noexcept nogil:
-    """Behind an array in which nothing is an object, and all is as it should be; NULL for any other."""
+    """Skips a well-formed array that contains no objects; NULL for any other."""
     cdef Operand ignored
     cdef size_t depth = 0
     while True:
-        at = _behind_space(at, end)  # here a value begins
+        at = _behind_space(at, end)  # a value starts here
         if at < end and at[0] == c"[":
             depth += 1
             at = _behind_space(at + 1, end)
@@ -184,19 +184,19 @@ cdef const char* _read_value(const char* at, const char* end, Operand* found) no
 
 
 cdef bint next_item(Operand* items, Operand* item) noexcept nogil:
-    """The next item of an array, which gets shorter by it; False when there is none."""
+    """Reads the array's next item and removes it from `items`; False if there is none."""
     cdef const char* end = items.text + items.size
     cdef const char* at = _behind_space(items.text, end)
     if at == end:
         return False
     at = _behind_space(_read_value(at, end, item), end)
-    items.text = at + 1 if at < end else end  # behind the comma
+    items.text = at + 1 if at < end else end  # after the comma
     items.size = end - items.text
     return True
 
 
 cdef bint find_field(const char* json, size_t size, const char* name, size_t name_size, Operand* found) noexcept nogil:
-    """The value of a field, whose name is compared as it is written; False when there is none that can be read."""
+    """Reads a field's value; False if it is missing or unreadable. Names are compared without unescaping."""
     cdef const char* end = json + size
     cdef const char* at = _behind_space(json, end)
     cdef const char* field

@@ -1,9 +1,9 @@
-"""Vectors as they are kept, each with its links: see nodes.pyx."""
+"""Stored vectors and their links: see nodes.pyx."""
 
 from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 
-cdef struct Products:  # of two vectors in each form: the loops of distances.h that suit this processor
+cdef struct Products:  # product of two vectors, per form: the loops from distances.h for this processor
     float (*of_floats)(const float* one, const float* other, size_t count) noexcept nogil
     int32_t (*of_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
     uint32_t (*of_bits)(const uint64_t* one, const uint64_t* other, size_t words) noexcept nogil
@@ -12,19 +12,19 @@ cdef Products products
 
 
 cdef enum:
-    # In what form vectors are kept, by the numbers that files have for them
+    # Forms (quantisation) in which vectors are stored; files use the same numbers
     FLOATS = 0
     BYTES = 1
     BITS = 2
 
     LEVEL_MAX = 16
-    LINKS_MAX = 4096  # of a node in one layer; in the lowest twice as many
+    LINKS_MAX = 4096  # per node and layer; twice as many in the lowest layer
     DIMENSIONS_MAX = 65536
 
 
-cdef struct Point:  # a vector in that form
+cdef struct Point:  # a vector in one of these forms
     const char* vector
-    float peak  # of BYTES: the greatest component, which is 127 there
+    float peak  # for BYTES: the largest absolute component, which maps to 127
 
 
 cdef struct Attributes:
@@ -33,34 +33,34 @@ cdef struct Attributes:
 
 
 cdef struct Node:
-    char* record  # of its member; the value is the node's place
-    Attributes* attributes  # of its member; NULL: it has none
-    uint32_t* upper  # for each layer above the lowest a count, and room for `links_max` links; NULL: it is in none
-    float length  # of the vector before that became 1
+    char* record  # of its member; the record's value is the node's index (`place`)
+    Attributes* attributes  # of its member; NULL if it has none
+    uint32_t* upper  # per layer above the lowest: a count and `links_max` link slots; NULL at level 0
+    float length  # of the vector before normalisation
     uint16_t count  # of links in the lowest layer
     uint8_t level  # the highest layer it is in
-    uint32_t links[1]  # there is room for twice `links_max`
+    uint32_t links[1]  # allocated for twice `links_max`
 
 
 cdef struct Chunk:
-    char* slots  # with vectors; a graph shares them with its copies until one of them writes there
+    char* slots  # the vectors; shared copy-on-write between a graph and its copies
     char* nodes
 
 
 cdef struct Graph:
-    Chunk* chunks  # each for so many places
+    Chunk* chunks  # each holds `places` nodes
     size_t chunk_count
     uint32_t places
     int shift
-    uint32_t count  # of nodes, which have the first places
+    uint32_t count  # of nodes, which have the indices 0 to `count` - 1
     int form
     uint32_t dimensions, links_max
-    int level_bits  # a node in so many to the power of two is in the next layer, too
-    int top  # the highest layer; the node at the first place is there, and searches begin with it
+    int level_bits  # one node in 2^`level_bits` is also in the next layer up
+    int top  # the highest layer; node 0 is in it and is the entry point of searches
     uint64_t last_id  # how many nodes were ever added
     size_t vector_bytes, node_bytes
-    size_t slot_bytes, slot_lead  # a vector stands in a slot, of BYTES behind its peak, which takes this lead
-    void* searches  # the first `Search` that goes on in a thread: see shared.pyx; NULL: there is none
+    size_t slot_bytes, slot_lead  # `slot_lead`: the vector's offset in its slot; for BYTES, after the peak
+    void* searches  # list of each `Search` running in a thread (see shared.pyx); NULL if there is none
 
 
 cdef inline Chunk* chunk_of(const Graph* graph, uint32_t place) noexcept nogil:
@@ -68,7 +68,7 @@ cdef inline Chunk* chunk_of(const Graph* graph, uint32_t place) noexcept nogil:
 
 
 cdef inline const char* slot_at(const Graph* graph, uint32_t place) noexcept nogil:
-    """To be read; `own_slot` is for writing."""
+    """A node's slot, for reading. Use `own_slot` for writing."""
     return chunk_of(graph, place).slots + (place & (graph.places - 1)) * graph.slot_bytes
 
 
@@ -81,7 +81,7 @@ cdef inline float peak_at(const Graph* graph, uint32_t place) noexcept nogil:
 
 
 cdef inline void set_peak(const Graph* graph, uint32_t place, float peak) noexcept nogil:
-    """Of a form without peaks it is forgotten."""
+    """Stores a node's peak; does nothing for forms without peaks."""
     if graph.form == BYTES:
         (<float*> own_slot(graph, place))[0] = peak
 
@@ -102,7 +102,7 @@ cdef inline Point point_at(const Graph* graph, uint32_t place) noexcept nogil:
 
 
 cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32_t* count) noexcept nogil:
-    """A node's links in a layer that it is in, and how many they are."""
+    """Returns a node's links in a layer, and their number in `count`. The node must be in that layer."""
     cdef uint32_t* upper
     if layer == 0:
         count[0] = node.count
@@ -113,7 +113,7 @@ cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32
 
 
 cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t place) noexcept nogil:
-    """From 0 for the same direction to 2 for the opposite one."""
+    """The distance, from 0 for the same direction to 2 for the opposite one."""
     cdef const char* vector = vector_at(graph, place)
     cdef float peak
     if graph.form == BYTES:

@@ -1,15 +1,16 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Vectors as they are kept, each with its links to those near it.
+"""Stores vectors, each with links to its neighbours.
 
-A vector gets the length 1, so that a product tells the angle between two, and one of three forms: 4 bytes a dimension, 1 byte
-(integers up to 127, which stands for the greatest component), or 1 bit (whether it is positive).
+A vector is normalised to length 1, so that a dot product gives the angle between two. It is stored in one of
+three forms: 4 bytes per dimension, 1 byte (integers up to 127, which stands for the largest component), or 1
+bit (whether the component is positive).
 
-Nodes have places from 0 on without a gap, so a link takes 4 bytes, and a random node costs nothing. Chunks of some hundred
-kilobytes hold them; a small graph has one, which grows. In a chunk all vectors stand beside each other, since a search
-reads ten of them for one node's links.
+Nodes have consecutive indices (`place`) from 0, so a link takes 4 bytes and picking a random node is trivial.
+They are stored in chunks of a few hundred kilobytes; a small graph has one chunk, which grows. The vectors of
+a chunk are contiguous, because a search reads about ten vectors for each list of links.
 
-A copy of a graph has nodes of its own and shares the vectors, which are most of it. Who writes a vector into a shared chunk copies
-that chunk's vectors first.
+A copy of a graph has its own nodes but shares the vectors, which take most of the memory. Writing a vector to
+a shared chunk first copies that chunk's vectors.
 
 Source: Redis 8's page on vector sets, and VEMB … RAW there, for the forms.
 """
@@ -35,17 +36,17 @@ products.of_floats, products.of_bytes, products.of_bits = shoal_floats, shoal_by
 cdef enum:
     CHUNK_BYTES = 1 << 18
     FIRST_PLACES = 2
-    OWNERS_BYTES = 16  # before a chunk's slots, which stay aligned
-    CLOSED_NODES = 1000  # that are freed at a time
+    OWNERS_BYTES = 16  # the reference count before a chunk's slots, padded to keep them aligned
+    CLOSED_NODES = 1000  # nodes freed per step
 
 
 cdef size_t form_bytes(int form, uint32_t dimensions) noexcept nogil:
-    """What a vector takes."""
+    """The size of a vector in this form."""
     return 4 * <size_t> dimensions if form == FLOATS else dimensions if form == BYTES else (dimensions + 63) // 64 * 8
 
 
 cdef void _lay_out(Graph* graph, uint32_t places) noexcept nogil:
-    """Chunks get so many places, a power of two."""
+    """Sets the number of nodes per chunk, which must be a power of two."""
     graph.places, graph.shift = places, 0
     while places > 1:
         places >>= 1
@@ -57,7 +58,7 @@ cdef inline size_t _chunk_bytes(const Graph* graph) noexcept nogil:
 
 
 cdef inline size_t* _owners(char* slots) noexcept nogil:
-    """How many graphs have them."""
+    """The reference count: how many graphs share these slots."""
     return <size_t*> (slots - OWNERS_BYTES)
 
 
@@ -74,7 +75,7 @@ cdef void _release_slots(char* slots) noexcept nogil:
 
 
 cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t places) noexcept nogil:
-    """Gives a chunk slots that no other graph has, with what was at its first `places`."""
+    """Gives a chunk new, unshared slots and copies its first `places` slots into them."""
     cdef char* slots = _new_slots(graph)
     memcpy(slots, chunk.slots, places * graph.slot_bytes)
     _release_slots(chunk.slots)
@@ -82,14 +83,14 @@ cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t places) noexcept
 
 
 cdef char* own_slot(const Graph* graph, uint32_t place) noexcept nogil:
-    """A slot to be written."""
+    """A node's slot, for writing. Copies the chunk's slots first if they are shared."""
     if _owners(chunk_of(graph, place).slots)[0] > 1:
         _renew_slots(graph, chunk_of(graph, place), graph.places)
     return <char*> slot_at(graph, place)
 
 
 cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links_max) noexcept nogil:
-    """An empty one."""
+    """Initialises an empty graph."""
     cdef Node node
     memset(graph, 0, sizeof(Graph))
     graph.form, graph.dimensions, graph.links_max = form, dimensions, links_max
@@ -107,7 +108,7 @@ cdef inline size_t _upper_bytes(const Graph* graph, int level) noexcept nogil:
 
 
 cdef bint close_nodes(Graph* graph) noexcept nogil:
-    """Frees some nodes, the last ones first, but not the members' records; False when nothing is left."""
+    """Frees a batch of nodes from the end, but not the members' records; False when none are left."""
     cdef uint32_t kept = graph.count - min(graph.count, <uint32_t> CLOSED_NODES)
     while graph.count > kept:
         free_last(graph)
@@ -119,7 +120,7 @@ cdef bint close_nodes(Graph* graph) noexcept nogil:
 
 
 cdef size_t graph_bytes(const Graph* graph) noexcept nogil:
-    """The memory it takes; members are the table's. Upper layers are guessed by their share."""
+    """The graph's memory, without the members, which the table counts. Upper layers are estimated."""
     cdef size_t uppers = graph.count >> graph.level_bits
     return (
         graph.chunk_count * (_chunk_bytes(graph) + sizeof(Chunk)) + uppers * block_bytes(_upper_bytes(graph, 1))
@@ -128,7 +129,7 @@ cdef size_t graph_bytes(const Graph* graph) noexcept nogil:
 
 cdef Chunk* _add_chunk(Graph* graph, char* slots) noexcept nogil:
     cdef Chunk* chunk
-    if not graph.chunk_count & (graph.chunk_count - 1):  # their list has room for a power of two
+    if not graph.chunk_count & (graph.chunk_count - 1):  # the capacity of `chunks` is a power of two
         graph.chunks = <Chunk*> resized(graph.chunks, max(2 * graph.chunk_count, <size_t> 1) * sizeof(Chunk))
     chunk = &graph.chunks[graph.chunk_count]
     chunk.slots, chunk.nodes = slots, <char*> allocate(graph.places * graph.node_bytes)
@@ -137,7 +138,7 @@ cdef Chunk* _add_chunk(Graph* graph, char* slots) noexcept nogil:
 
 
 cdef void _make_room(Graph* graph) noexcept nogil:
-    """For one node more."""
+    """Ensures capacity for one more node."""
     if graph.count < graph.chunk_count * graph.places:
         return
     if graph.chunk_count == 1 and 2 * _chunk_bytes(graph) <= CHUNK_BYTES:
@@ -149,7 +150,7 @@ cdef void _make_room(Graph* graph) noexcept nogil:
 
 
 cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* record, int level) noexcept nogil:
-    """Puts a node without links behind all others; returns its place."""
+    """Appends a node without links; returns its index."""
     cdef uint32_t place = graph.count
     cdef Node* node
     _make_room(graph)
@@ -166,12 +167,12 @@ cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* rec
 
 
 cdef size_t attributes_bytes(const Node* node) noexcept nogil:
-    """The memory they take."""
+    """The memory used by a node's attributes."""
     return 0 if node.attributes == NULL else block_bytes(sizeof(uint32_t) + node.attributes.size)
 
 
 cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nogil:
-    """In place of those that it has; an empty text for none."""
+    """Replaces a node's attributes; an empty text removes them."""
     cdef size_t had = attributes_bytes(node), needed = block_bytes(sizeof(uint32_t) + size) if size else 0
     if had != needed:
         if had:
@@ -183,7 +184,7 @@ cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nog
 
 
 cdef void free_last(Graph* graph) noexcept nogil:
-    """Frees the node behind all others. Its record is its owner's."""
+    """Frees the last node, but not its member's record."""
     cdef Node* node = node_at(graph, graph.count - 1)
     put_attributes(node, NULL, 0)
     if node.upper != NULL:
@@ -196,7 +197,7 @@ cdef void free_last(Graph* graph) noexcept nogil:
 
 
 cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
-    """The same nodes, which refer to the same records."""
+    """Copies the nodes into `other`. The copies still point to the same records."""
     cdef size_t at, size
     cdef uint32_t place
     cdef Node* node
@@ -223,13 +224,13 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
 
 
 cdef float give_form(int form, float* vector, uint32_t dimensions, char* to, float* peak) noexcept nogil:
-    """Writes a vector as the graph keeps it, and gives it the length 1 on the way; returns the length it had.
+    """Normalises `vector` in place and writes it to `to` in the given form; returns its original length.
 
-    One without a direction (all are 0, or one is infinite or no number) is as far from all as a right angle.
+    A vector without a direction (all zeros, or with an infinity or NaN) counts as orthogonal to all others.
     """
     cdef float square = 0, length = 1, greatest = 0, scale
     cdef uint32_t at = 0
-    while at + 4 <= dimensions:  # in this order, which is Redis's: the last digit depends on it
+    while at + 4 <= dimensions:  # sum in Redis's order: the last digit depends on it
         square += (
             vector[at] * vector[at] + vector[at + 1] * vector[at + 1]
             + vector[at + 2] * vector[at + 2] + vector[at + 3] * vector[at + 3]
@@ -262,7 +263,7 @@ cdef float give_form(int form, float* vector, uint32_t dimensions, char* to, flo
 
 
 cdef void restore(const Graph* graph, uint32_t place, float* to) noexcept nogil:
-    """Writes a vector as it was added, as far as its form still tells."""
+    """Reconstructs the vector that was added, as precisely as its form allows."""
     cdef const char* vector = vector_at(graph, place)
     cdef float peak = peak_at(graph, place), length = node_at(graph, place).length
     cdef uint32_t at

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Vector sets for Python code, which tells of them."""
+"""Vector sets for Python code, which reports on them."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t
@@ -18,11 +18,11 @@ cdef class Vectors(Held):
 
     @property
     def dimensions(self):
-        """Of the vectors as they are kept."""
+        """The dimensions of the stored vectors."""
         return vector_set(self.record).graph.dimensions
 
     def entries(self):
-        """Name, vector as it is kept, and attributes of each member, in alphabetical order. The set must not change meanwhile."""
+        """Yields (name, stored vector, attributes) alphabetically. The set must not change meanwhile."""
         cdef VectorSet* set = vector_set(self.record)
         cdef Place place
         cdef const char* member
@@ -40,7 +40,7 @@ cdef class Vectors(Held):
             move_on(&set.ranking, &place)
 
     def links(self, uint32_t place, int layer):
-        """Places of the nodes that one is linked with."""
+        """The indices of a node's neighbours in a layer."""
         cdef uint32_t count
         cdef uint32_t* links = links_in(&vector_set(self.record).graph, node_at(&vector_set(self.record).graph, place), layer, &count)
         return [links[at] for at in range(count)]
@@ -70,7 +70,7 @@ cdef class Vectors(Held):
 
 
 def _reached(links: dict) -> int:
-    """How many nodes a search can come to."""
+    """The number of nodes that a search can reach."""
     seen = {0}
     ahead = [0]
     while ahead:

@@ -1,4 +1,4 @@
-"""The nearest of a graph's vectors: see search.pyx."""
+"""Nearest-neighbour search in a graph: see search.pyx."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -6,25 +6,25 @@ from node.engine.vectors.nodes cimport Graph, Node, Point
 
 
 cdef struct Heap:
-    uint64_t* keys  # a distance with a place each: see `key_of`
+    uint64_t* keys  # each packs a distance and a node index: see `key_of`
     size_t count, room
 
 
-cdef struct Search:  # what it needs beside the graph, which it does not change; zeros before the first one
-    uint64_t* seen  # a bit for each place
+cdef struct Search:  # a search's state; the graph is only read. Must be zeroed before first use
+    uint64_t* seen  # a bit for each node
     size_t seen_room
     Heap ahead  # nodes whose links are yet to be followed
-    Heap found  # the nearest ones, negated as long as it goes on
-    size_t effort  # the links of so many nodes may still be followed
-    uint32_t next  # of a scan: places from here on were looked at
-    bint is_stopped  # it ends before its next step
-    Search* other  # the next one of the graph's `searches`
+    Heap found  # the nearest nodes; the keys are negated until `finish`
+    size_t effort  # how many more nodes may have their links followed
+    uint32_t next  # for a scan: nodes from this index on have been checked
+    bint is_stopped  # ends the search before its next step
+    Search* other  # the next in the graph's `searches` list
 
 
 cdef struct Condition:
-    bint (*accepts)(void* what, const Node* node) noexcept nogil  # whether its member meets it
+    bint (*accepts)(void* what, const Node* node) noexcept nogil  # whether the node's member matches
     void* what
-    size_t effort  # the links of so many nodes are followed at most
+    size_t effort  # maximum number of nodes whose links are followed
 
 
 cdef inline uint32_t place_in(uint64_t key) noexcept nogil:

@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The nearest of a graph's vectors.
+"""Nearest-neighbour search in a graph.
 
-A search goes from node to node, always on from the nearest one whose links it has not followed, and ends when that is farther
-away than all of the nodes that it is to return. The layers above the lowest bring it near its goal in few steps.
+A search always continues from the nearest node whose links it has not followed yet. It ends when that node is
+farther away than all of its results. The upper layers bring it close to the target in a few steps.
 
-It changes nothing in the graph and has all that it needs in a `Search`, so several can go on at the same time. Between two steps
-the graph may change: see shared.pyx.
+A search does not modify the graph and keeps all its state in a `Search`, so several can run at the same time.
+The graph may change between two steps: see shared.pyx.
 
 Source: Malkov and Yashunin, Efficient and robust approximate nearest neighbor search using Hierarchical Navigable Small
 World graphs, algorithms 2 and 5.
@@ -21,16 +21,16 @@ from node.engine.vectors.nodes cimport LINKS_MAX, distance_to, links_in, node_at
 
 cdef enum:
     LINE_BYTES = 64
-    LINES_AHEAD = 8  # of a vector; the processor goes on itself
-    KEPT_ROOM = 1 << 15  # of a search's memory
+    LINES_AHEAD = 8  # cache lines prefetched per vector; the processor prefetches the rest itself
+    KEPT_ROOM = 1 << 15  # larger buffers are freed after a search
     SCANNED_AT_ONCE = 64
 
 
-# Distances with places
+# Keys: a distance and a node index
 
 
 cdef uint64_t key_of(float distance, uint32_t place) noexcept nogil:
-    """A number that is the greater the farther away a node is; no number is the farthest."""
+    """Packs a distance and a node index into a key that sorts by distance. NaN sorts last."""
     cdef uint32_t bits = (<uint32_t*> &distance)[0]
     bits = <uint32_t> 0xFFFFFFFF if distance != distance else ~bits if bits >> 31 else bits | <uint32_t> 0x80000000
     return <uint64_t> bits << 32 | place
@@ -42,12 +42,12 @@ cdef int _compare(const void* one, const void* other) noexcept nogil:
 
 
 cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil:
-    """The nearest comes first."""
+    """Sorts keys, nearest first."""
     qsort(keys, count, sizeof(uint64_t), _compare)
 
 
 cdef inline void _push(Heap* heap, uint64_t key) noexcept nogil:
-    """Puts in a key. The first one is the smallest."""
+    """Adds a key to the min-heap."""
     cdef size_t at = heap.count, above
     if heap.count == heap.room:
         heap.room = 2 * heap.room + 64
@@ -63,7 +63,7 @@ cdef inline void _push(Heap* heap, uint64_t key) noexcept nogil:
 
 
 cdef inline void _sink(Heap* heap, size_t at, uint64_t key) noexcept nogil:
-    """Puts in a key in place of another, which is not greater than those below it."""
+    """Replaces the key at index `at` and sifts the new one down. The subtrees below must be heaps."""
     cdef size_t below = 2 * at + 1
     while below < heap.count:
         if below + 1 < heap.count and heap.keys[below + 1] < heap.keys[below]:
@@ -77,12 +77,12 @@ cdef inline void _sink(Heap* heap, size_t at, uint64_t key) noexcept nogil:
 
 
 cdef inline void _replace_first(Heap* heap, uint64_t key) noexcept nogil:
-    """Puts in a key in place of the smallest one."""
+    """Replaces the smallest key."""
     _sink(heap, 0, key)
 
 
 cdef inline uint64_t _pop(Heap* heap) noexcept nogil:
-    """Takes the smallest key."""
+    """Removes and returns the smallest key."""
     cdef uint64_t key = heap.keys[0]
     heap.count -= 1
     if heap.count:
@@ -91,7 +91,7 @@ cdef inline uint64_t _pop(Heap* heap) noexcept nogil:
 
 
 cdef inline bint _keep(Heap* found, uint64_t key, size_t count) noexcept nogil:
-    """Keeps a key while it is one of the `count` smallest. They are kept negated: the greatest is to go first."""
+    """Keeps a key if it is among the `count` smallest. Keys are negated, so the largest is evicted first."""
     if found.count < count:
         _push(found, ~key)
     elif ~key > found.keys[0]:
@@ -102,7 +102,7 @@ cdef inline bint _keep(Heap* found, uint64_t key, size_t count) noexcept nogil:
 
 
 cdef void finish(Search* search) noexcept nogil:
-    """What was kept becomes keys in order."""
+    """Turns the heap `search.found` into a sorted array of plain keys."""
     cdef Heap* found = &search.found
     cdef size_t at
     for at in range(found.count):
@@ -111,7 +111,7 @@ cdef void finish(Search* search) noexcept nogil:
 
 
 cdef void take_place(Heap* heap, uint32_t place, bint is_negated) noexcept nogil:
-    """Takes the key of a place, if it is there."""
+    """Removes the key of node `place`, if the heap has it."""
     cdef size_t at, above
     for at in range(heap.count):
         if place_in(~heap.keys[at] if is_negated else heap.keys[at]) == place:
@@ -126,7 +126,7 @@ cdef void take_place(Heap* heap, uint32_t place, bint is_negated) noexcept nogil
 
 
 cdef inline void _fetch(const char* start, size_t size) noexcept nogil:
-    """Brings what will be read into the processor's cache."""
+    """Prefetches memory into the processor's cache."""
     cdef size_t at = 0
     while at < size and at < LINES_AHEAD * LINE_BYTES:
         prefetch(start + at)
@@ -134,7 +134,7 @@ cdef inline void _fetch(const char* start, size_t size) noexcept nogil:
 
 
 cdef uint32_t approach(const Graph* graph, const Point* point, uint32_t place, int layer, int end) noexcept nogil:
-    """Goes from a node to ever nearer ones, in the layers from `layer` to above `end`; returns the nearest."""
+    """Walks greedily from a node through layers `layer` down to `end` + 1; returns the nearest node found."""
     cdef float nearest = distance_to(graph, point, place), distance
     cdef uint32_t count, at, start
     cdef uint32_t* links
@@ -153,7 +153,7 @@ cdef uint32_t approach(const Graph* graph, const Point* point, uint32_t place, i
 
 
 cdef void make_seen_room(Search* search, uint32_t places) noexcept nogil:
-    """Lets it keep in mind which of so many places were seen. New ones were not."""
+    """Grows the `seen` bitmap to cover `places` nodes. The new bits are clear."""
     cdef size_t words = (<size_t> places + 63) >> 6
     if words > search.seen_room:
         search.seen = <uint64_t*> resized(search.seen, words * sizeof(uint64_t))
@@ -169,7 +169,7 @@ cdef void _begin(const Graph* graph, Search* search) noexcept nogil:
 
 
 cdef inline uint32_t _unseen(const Graph* graph, Search* search, uint32_t place, int layer, uint32_t* chosen) noexcept nogil:
-    """The nodes that a node is linked with and that were not seen before; returns how many. Their vectors are fetched."""
+    """Collects a node's unseen neighbours in `chosen` and prefetches their vectors; returns how many."""
     cdef uint32_t count, at, found = 0, link
     cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
     cdef uint64_t bit
@@ -187,7 +187,7 @@ cdef inline uint32_t _unseen(const Graph* graph, Search* search, uint32_t place,
 cdef void begin_layer(
     const Graph* graph, Search* search, const Point* point, uint32_t start, const Condition* condition
 ) noexcept nogil:
-    """Begins a search with the node `start`; `follow` and `finish` do the rest."""
+    """Starts a search at the node `start`; `follow` and `finish` do the rest."""
     cdef uint64_t key = key_of(distance_to(graph, point, start), start)
     _begin(graph, search)
     search.effort = condition.effort if condition != NULL else <size_t> -1
@@ -212,7 +212,7 @@ cdef bint follow(
     if found.count == count and key > ~found.keys[0]:
         return False
     size = _unseen(graph, search, place_in(key), layer, chosen)
-    if search.ahead.count:  # which is the next one, if none of these is nearer
+    if search.ahead.count:  # prefetch the next node, unless one of these neighbours turns out nearer
         _fetch(<const char*> node_at(graph, place_in(search.ahead.keys[0])), graph.node_bytes)
     for at in range(size):
         key = key_of(distance_to(graph, point, chosen[at]), chosen[at])
@@ -230,8 +230,9 @@ cdef void search_layer(
     const Graph* graph, Search* search, const Point* point, uint32_t start, int layer, size_t count,
     const Condition* condition
 ) noexcept nogil:
-    """Finds the `count` nearest nodes of a layer, or nearly those, beginning with the node `start`; of members that meet a
-    condition (NULL: there is none). `search.found` has their keys in order.
+    """Finds approximately the `count` nearest nodes in a layer, starting at the node `start`.
+
+    Only members that meet `condition` count (NULL: all). Leaves their keys, sorted, in `search.found`.
     """
     begin_layer(graph, search, point, start, condition)
     while follow(graph, search, point, layer, count, condition):
@@ -240,12 +241,12 @@ cdef void search_layer(
 
 
 cdef void begin_scan(const Graph* graph, Search* search) noexcept nogil:
-    """Begins to look at all nodes; `scan` and `finish` do the rest."""
+    """Starts a linear scan of all nodes; `scan` and `finish` do the rest."""
     _begin(graph, search)
 
 
 cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition) noexcept nogil:
-    """Looks at some more nodes; False when there is none left. The last place comes first: nodes move from there to others."""
+    """Scans a batch of nodes; False when done. Goes backwards, because removals move the last node down."""
     cdef Heap* found = &search.found
     cdef uint32_t place
     cdef uint64_t key, bit
@@ -272,7 +273,7 @@ cdef void _shrink(Heap* heap) noexcept nogil:
 
 
 cdef void close_search(Search* search) noexcept nogil:
-    """Gives back what a great search has taken. A little is kept for the next one."""
+    """Frees the buffers of a large search. Small ones are kept for the next search."""
     if search.seen_room > KEPT_ROOM:
         free(search.seen)
         search.seen, search.seen_room = NULL, 0
@@ -281,7 +282,7 @@ cdef void close_search(Search* search) noexcept nogil:
 
 
 cdef void forget_search(Search* search) noexcept nogil:
-    """Gives back all that it has."""
+    """Frees all buffers of a search."""
     free(search.seen)
     free(search.ahead.keys)
     free(search.found.keys)

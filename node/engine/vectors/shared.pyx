@@ -1,13 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Searches that go on in threads while their graph changes.
+"""Searches that run in threads while their graph changes.
 
-The thread that runs all commands alone changes graphs, and begins and ends these searches. Before a change it waits until each is
-between two steps, which is a matter of microseconds; a search of a million vectors holds nobody up. The change then corrects what
-the searches know: nodes have other places, or have gone. So a search finds what was there from its beginning to its end. Of what
-came or went meanwhile it may find some.
+Only the command thread changes graphs, and only it starts and ends these searches. Before a change, it waits
+until every search is between two steps. That takes microseconds, so searching a million vectors delays no
+other client. The change then updates each search's state for nodes that moved or were removed. So a search
+finds members that existed from its start to its end. It may or may not find those added or removed meanwhile.
 
-Searches hold a lock for reading, and look between two steps whether somebody `wants` to write. They let him have it before they
-ask for it again.
+Searches hold a read lock and check between steps whether a writer is waiting (`is_wanted`). If so, they
+release the lock and let the writer take it before they acquire it again.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -40,12 +40,12 @@ cdef extern from *:
 
 
 cdef pthread_rwlock_t _graphs
-cdef pthread_mutex_t _turn  # who has it is the next one to get the lock
+cdef pthread_mutex_t _turn  # its holder is the next to get `_graphs`
 pthread_rwlock_init(&_graphs, NULL)
 pthread_mutex_init(&_turn, NULL)
 
 
-# For the thread of a search
+# For search threads
 
 
 cdef void enter_graph() noexcept nogil:
@@ -59,23 +59,23 @@ cdef void leave_graph() noexcept nogil:
 
 
 cdef void let_change() noexcept nogil:
-    """To be called between two steps."""
+    """Yields the lock to a waiting writer. Call this between two steps."""
     if is_wanted():
         leave_graph()
         enter_graph()
 
 
-# For the one that runs commands
+# For the command thread
 
 
 cdef void begin_shared(Graph* graph, Search* search) noexcept nogil:
-    """Before a search goes on in a thread."""
+    """Registers a search with its graph, before the search runs in a thread."""
     search.other = <Search*> graph.searches
     graph.searches = search
 
 
 cdef void end_shared(Graph* graph, Search* search) noexcept nogil:
-    """When it has ended there, and its outcome was read."""
+    """Unregisters a search, after it has finished and its result was read."""
     cdef Search* before = <Search*> graph.searches
     if before == search:
         graph.searches = search.other
@@ -86,7 +86,7 @@ cdef void end_shared(Graph* graph, Search* search) noexcept nogil:
 
 
 cdef bint hold_searches(const Graph* graph) noexcept nogil:
-    """Before a change; whether there are any. `let_go_on` is to follow then."""
+    """Pauses the graph's searches for a change. Returns whether there are any; if so, call `let_go_on`."""
     if graph.searches == NULL:
         return False
     pthread_mutex_lock(&_turn)
@@ -110,7 +110,7 @@ cdef inline bint _is_seen(const Search* search, uint32_t place) noexcept nogil:
 
 
 cdef void _rename(Heap* heap, uint32_t one, uint32_t other, bint is_negated) noexcept nogil:
-    """Lets two places change their names; among nodes equally far away that may upset the order, which does not matter."""
+    """Swaps two node indices in a heap. This may reorder nodes at equal distance, which is harmless."""
     cdef uint32_t flip = <uint32_t> -1 if is_negated else 0, place
     cdef size_t at
     for at in range(heap.count):
@@ -120,7 +120,7 @@ cdef void _rename(Heap* heap, uint32_t one, uint32_t other, bint is_negated) noe
 
 
 cdef void node_moved(const Graph* graph, uint32_t place, uint32_t to) noexcept nogil:
-    """Two nodes have changed places."""
+    """Updates the searches after two nodes have swapped indices."""
     cdef Search* search = <Search*> graph.searches
     cdef bint one, other
     while search != NULL:
@@ -132,13 +132,13 @@ cdef void node_moved(const Graph* graph, uint32_t place, uint32_t to) noexcept n
         if one != other:
             search.seen[place >> 6] ^= <uint64_t> 1 << (place & 63)
             search.seen[to >> 6] ^= <uint64_t> 1 << (to & 63)
-        if not one or not other:  # a scan must not pass over who has yet to be seen
+        if not one or not other:  # a scan must not skip a node that it has not seen yet
             search.next = max(search.next, (max(place, to) if not one and not other else place if one else to) + 1)
         search = search.other
 
 
 cdef void last_goes(const Graph* graph) noexcept nogil:
-    """Before the node at the last place is removed."""
+    """Removes the last node from all searches. Call this before removing it from the graph."""
     cdef Search* search = <Search*> graph.searches
     cdef uint32_t place = graph.count - 1
     while search != NULL:

@@ -1,11 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""VSIM: the members of a vector set whose vectors are most like one.
+"""VSIM: finds the members of a vector set that are most similar to a query vector.
 
-A small set is looked at whole, which is exact and takes no longer than the graph would, unless FILTER-EF says that fewer members
-are enough. A filter is asked only of members that are near enough to count.
+A small set is scanned linearly, which is exact and no slower than the graph, unless FILTER-EF says that fewer
+members are enough. A filter is evaluated only for members that are near enough to be in the result.
 
-Most searches take less time than to hand them over. One that may take long goes on in a thread (shared.pyx) while its client
-waits: vsim makes a `LongSearch`, for which node/clients/searches.py finds the thread.
+Most searches take less time than handing them to a thread. A search that may take long runs in a thread
+(shared.pyx) while its client is blocked: `vsim` creates a `LongSearch`, and node/clients/searches.py assigns
+it a thread.
 
 Source: Redis 8's page of the command, and its replies.
 """
@@ -39,16 +40,16 @@ cdef enum:
     USUAL_COUNT = 10
     USUAL_EFFORT = 100
     EFFORT_MAX = 1000000
-    FILTERED_SHARE = 100  # so many members are looked at for one that is wanted
-    SCANNED_SHARE = 8  # a set with so many members for each that a search is to find is looked at whole
-    NODE_BYTES = 256  # what it takes to come to a vector is worth so many bytes of it
-    FILTER_BYTES = 512  # to ask it of a member, likewise
-    AT_ONCE_BYTES = 1 << 21  # of the vectors that are compared at once: about half a millisecond
+    FILTERED_SHARE = 100  # default FILTER-EF: members examined per requested result
+    SCANNED_SHARE = 8  # a set is scanned linearly if its size is at most this many times the search effort
+    NODE_BYTES = 256  # the cost of reaching a vector, in equivalent bytes compared
+    FILTER_BYTES = 512  # the cost of evaluating the filter for a member, in the same unit
+    AT_ONCE_BYTES = 1 << 21  # the highest cost for a search without a thread: about half a millisecond
 
 
 cdef struct Question:
-    bint has_scores, has_attributes, is_exact, has_filter, stays  # where it is asked
-    int64_t count, effort, filter_effort  # 0: as usual
+    bint has_scores, has_attributes, is_exact, has_filter, stays  # `stays`: NOTHREAD
+    int64_t count, effort, filter_effort  # 0: the default
     double farthest
     Filter filter
 
@@ -61,7 +62,7 @@ cdef const char* WRONG_FILTER = b"ERR syntax error in FILTER expression near: "
 
 
 cdef bint _read_options(Request request, int word, Question* question) noexcept nogil:
-    """False when the request is refused."""
+    """Parses VSIM's options from `word` on; False if the request is refused."""
     question.count, question.farthest = USUAL_COUNT, 2
     while word < request.count:
         if request.is_word(word, b"withscores"):
@@ -82,7 +83,7 @@ cdef bint _read_options(Request request, int word, Question* question) noexcept 
 
 
 cdef bint _read_value(Request request, int word, Question* question) noexcept nogil:
-    """The value of the option before it; False when there is none of that name, or the request is refused."""
+    """Parses argument `word` as the preceding option's value; False for an unknown option or a bad value."""
     if request.is_word(word - 1, b"count"):
         return _read_positive(request, word, INT64_MAX, &question.count, b"ERR invalid COUNT")
     if request.is_word(word - 1, b"ef"):
@@ -129,15 +130,15 @@ cdef bint _accepts(void* what, const Node* node) noexcept nogil:
 # Search and reply
 
 
-cdef struct Plan:  # what is done to answer a question
+cdef struct Plan:  # how a query is executed
     bint is_scan
-    size_t count  # of members that are looked for
+    size_t count  # of members to search for
     Condition condition
-    const Condition* asked  # the same, or NULL
+    const Condition* asked  # points to `condition`; NULL without a filter
 
 
 cdef void _make_plan(const Graph* graph, Question* question, Plan* plan) noexcept nogil:
-    """The question must stay where it is."""
+    """Plans a query. The plan points into `question`, which must not move afterwards."""
     cdef int64_t effort = min(max(question.effort if question.effort else USUAL_EFFORT, question.count), <int64_t> graph.count)
     plan.asked = NULL
     if question.has_filter:
@@ -154,10 +155,10 @@ cdef void _make_plan(const Graph* graph, Question* question, Plan* plan) noexcep
 
 
 cdef bint _is_long(const Graph* graph, const Plan* plan) noexcept nogil:
-    """Whether others should not wait for it: by how many vectors it will compare, at most."""
+    """Whether the search would delay other clients too long, judged by the most vectors it may compare."""
     cdef size_t nodes = graph.count, each = graph.vector_bytes + NODE_BYTES, size = 0
     if plan.asked != NULL and nodes:
-        attributes_of(node_at(graph, 0), &size)  # which stand for all others'
+        attributes_of(node_at(graph, 0), &size)  # as a sample for all members
         each += FILTER_BYTES + size
     if not plan.is_scan:
         nodes = min(nodes, min(plan.condition.effort if plan.asked != NULL else plan.count, nodes) * graph.links_max)
@@ -165,7 +166,7 @@ cdef bint _is_long(const Graph* graph, const Plan* plan) noexcept nogil:
 
 
 cdef void _look(const Graph* graph, Search* search, const Point* point, const Plan* plan) noexcept nogil:
-    """Finds the nearest members, but for the last step: `finish`."""
+    """Finds the nearest members. The caller must then call `finish`."""
     cdef uint32_t start
     if plan.is_scan:
         begin_scan(graph, search)
@@ -209,7 +210,7 @@ cdef int _reply_found(Request request, const Graph* graph, const Search* search,
 
 
 cdef int _read_vector(Request request, const VectorSet* set, Given* given, Point* point) noexcept nogil:
-    """The vector that is asked for; returns the word behind it, or 0 when the request is refused."""
+    """Parses the query vector; returns the index of the next argument, or 0 if the request is refused."""
     cdef const char* member
     cdef int word
     given.vector = NULL
@@ -219,7 +220,8 @@ cdef int _read_vector(Request request, const VectorSet* set, Given* given, Point
             return request.refuse(b"ERR element not found in set")
         given.dimensions = set.graph.dimensions
         given.vector = <float*> allocate(given.dimensions * sizeof(float))
-        restore(&set.graph, place_of_member(member), given.vector)  # whose length is 1 only then: its form has cost it something
+        # Quantisation has changed the stored vector's length, so it must be restored and normalised again.
+        restore(&set.graph, place_of_member(member), given.vector)
         word = 4
     else:
         word = read_given(request, 2, given, False)
@@ -252,7 +254,7 @@ cdef int vsim(Request request) noexcept nogil:
                 with gil:
                     _begin_long(&key, &question, &given, &point)
                 return 0
-            request.db.hits -= 1  # it will be asked again
+            request.db.hits -= 1  # the command will run again and count the hit then
         else:
             _look(graph, &_search, &point, &plan)
             finish(&_search)
@@ -266,7 +268,7 @@ cdef int vsim(Request request) noexcept nogil:
 # Long searches
 
 
-cdef LongSearch _begun = None  # by the last request
+cdef LongSearch _begun = None  # created by the last request
 
 
 cdef struct Task:  # all that a search needs
@@ -288,27 +290,27 @@ cdef void _run(Work* work) noexcept nogil:
 
 
 cdef class LongSearch:
-    """One that can go on in any thread. All but `run` and `stop` is for the thread that runs commands."""
+    """A search that can run in any thread. All methods but `run` and `stop` are for the command thread."""
 
-    cdef object _value  # keeps the set when its key goes
-    cdef list _words  # the filter refers to them
+    cdef object _value  # keeps the set alive if its key is deleted
+    cdef list _words  # the request's arguments, which the filter points into
     cdef Task _task
 
     def run(self):
-        """Searches."""
+        """Runs the search in the calling thread."""
         with nogil:
             _run(&self._task.work)
 
     def run_in(self, Threads threads not None):
-        """Lets one of them search; they tell when it is done."""
+        """Queues the search in `threads`, which report when it is done."""
         threads.put(&self._task.work, self)
 
     def stop(self):
-        """Nobody needs it any more: it ends soon."""
+        """Cancels the search; it ends soon after."""
         self._task.search.is_stopped = True
 
     def reply(self, int version):
-        """To the client, after it has run."""
+        """The reply for the client. Call this after the search has run."""
         cdef Request request = Request()
         request.version = version
         finish(&self._task.search)
@@ -316,7 +318,7 @@ cdef class LongSearch:
         return PyBytes_FromStringAndSize(request.out, request.out_bytes)
 
     def close(self):
-        """To be called in any case, when it does not run. The set may be nobody else's any more, and goes then."""
+        """Must always be called, while the search is not running. Frees the set if it has no other owner."""
         end_shared(self._task.graph, &self._task.search)
         forget_search(&self._task.search)
         close_filter(&self._task.question.filter)
@@ -325,7 +327,7 @@ cdef class LongSearch:
 
 
 cdef void _begin_long(const Key* key, const Question* question, const Given* given, const Point* point):
-    """Takes over what was read of the request."""
+    """Creates the `LongSearch`, which takes ownership of the parsed arguments."""
     cdef LongSearch search = LongSearch()
     cdef Task* task = &search._task
     global _begun
@@ -339,7 +341,7 @@ cdef void _begin_long(const Key* key, const Question* question, const Given* giv
 
 
 def begun_search(list words not None):
-    """That of a VSIM of these words, which has just said that its client has to wait."""
+    """The search of the VSIM that has just blocked its client. `words` are that command's arguments."""
     global _begun
     cdef LongSearch search = _begun
     _begun = None

@@ -1,4 +1,4 @@
-"""Threads that need no Python: see threads.pyx."""
+"""Worker threads that run without the GIL: see threads.pyx."""
 
 from cpython.ref cimport PyObject
 
@@ -10,16 +10,16 @@ cdef extern from "<pthread.h>" nogil:
         pass
 
 
-cdef struct Work:  # what a thread is to do; whatever else it needs stands behind this
+cdef struct Work:  # a job for a thread; the first field of a struct with the job's data
     void (*run)(Work* work) noexcept nogil
-    PyObject* owner  # the object that it is in
+    PyObject* owner  # the object that contains this struct
     Work* next
 
 
 cdef class Threads:
-    cdef pthread_mutex_t _lock  # for all that follows
+    cdef pthread_mutex_t _lock  # guards the fields below
     cdef pthread_cond_t _has_changed
-    cdef Work* _first  # that nobody has begun
+    cdef Work* _first  # the queue of jobs not yet started
     cdef Work* _last
     cdef Work* _done
     cdef bint _ends

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Threads that do work without Python, and never wait for its lock: neither to take some, nor to say that it is done.
+"""Worker threads that never wait for the GIL, neither to take a job nor to report that it is done.
 
-Who waits for that polls `alarm`, a descriptor. To hand a search of half a millisecond to a thread of Python, and to hear of its
-end, took longer than the search.
+To wait for finished jobs, poll the file descriptor `alarm`. Handing a half-millisecond search to a Python
+thread and being notified of its end took longer than the search itself.
 """
 
 import os
@@ -27,7 +27,7 @@ cdef extern from "<sys/eventfd.h>" nogil:
 
 
 cdef class Threads:
-    """Work in the order in which it comes."""
+    """A first-in, first-out queue of jobs for worker threads."""
 
     def __cinit__(self):
         pthread_mutex_init(&self._lock, NULL)
@@ -44,7 +44,7 @@ cdef class Threads:
         pthread_mutex_destroy(&self._lock)
 
     cdef void put(self, Work* work, object owner):
-        """For one of the threads. The owner stays until `done` has returned it."""
+        """Queues a job. Keeps `owner` alive until `done` has returned it."""
         Py_INCREF(owner)
         work.owner, work.next = <PyObject*> owner, NULL
         pthread_mutex_lock(&self._lock)
@@ -57,7 +57,7 @@ cdef class Threads:
         pthread_mutex_unlock(&self._lock)
 
     def serve(self):
-        """What a thread does, until `close` and while there is work."""
+        """A worker thread's loop: runs jobs until `close` is called and the queue is empty."""
         cdef Work* work
         with nogil:
             pthread_mutex_lock(&self._lock)
@@ -77,7 +77,7 @@ cdef class Threads:
             pthread_mutex_unlock(&self._lock)
 
     def done(self):
-        """The owners of what was done since the last call. The alarm is silent then."""
+        """Returns the owners of the jobs finished since the last call, and resets `alarm`."""
         cdef Work* work
         cdef list owners = []
         try:
@@ -95,7 +95,7 @@ cdef class Threads:
         return owners
 
     def close(self):
-        """Lets the threads end when there is no more work."""
+        """Makes the threads exit once the queue is empty."""
         pthread_mutex_lock(&self._lock)
         self._ends = True
         pthread_cond_broadcast(&self._has_changed)

@@ -11,18 +11,18 @@ from node.engine.vectors.nodes cimport Graph, Node, Point, node_at
 
 cdef enum:
     PLACE_BYTES = 4
-    MATRIX_MAX = 1 << 27  # numbers in the matrix that files have of a set whose vectors are reduced
+    MATRIX_MAX = 1 << 27  # maximum numbers in the projection matrix (REDUCE) that a file stores
 
 
 cdef struct VectorSet:
     Value head
-    Table table  # members: the place of each in the graph
-    Ranking ranking  # the same in alphabetical order
+    Table table  # maps each member to the index of its node in the graph
+    Ranking ranking  # the members in alphabetical order
     Graph graph
-    uint32_t given_dimensions  # of vectors before they are reduced; 0: they are not
-    float* matrix  # by which they are, where a file has a strange one
-    int64_t attribute_count  # members that have some
-    int64_t number  # no other set of this process has it
+    uint32_t given_dimensions  # of input vectors, before REDUCE; 0 without REDUCE
+    float* matrix  # the projection matrix; only stored if a file had a non-standard one
+    int64_t attribute_count  # members that have attributes
+    int64_t number  # unique among the sets of this process
 
 
 cdef Type vectors_type
@@ -37,7 +37,7 @@ cdef inline VectorSet* vector_set(const char* record) noexcept nogil:
 
 
 cdef inline uint32_t place_of_member(const char* member) noexcept nogil:
-    """Of its record."""
+    """The node index stored in a member's record."""
     cdef uint32_t place
     memcpy(&place, value_of(member), PLACE_BYTES)
     return place

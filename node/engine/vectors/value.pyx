@@ -1,12 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Vector sets: members that have a vector each, and attributes, a text in JSON.
+"""Vector sets: each member has a vector and, optionally, attributes in JSON.
 
-A set is always a big value: a table of its members, their alphabetical order, and the graph of their vectors. A member's record
-has the place of its node in the graph, which has the attributes and refers back to the record. So a record never moves.
+A set is always a big value: a table of its members, their alphabetical order, and the graph of their vectors.
+A member's record holds the index (`place`) of its node in the graph. The node holds the attributes and points
+back to the record, so a record never moves.
 
-Vectors can be reduced to fewer dimensions, by the signs of a Hadamard matrix as in Redis: the product of row i and the vector,
-in which component j counts negative when i and j have an odd number of bits in common. That is a Walsh-Hadamard transform,
-which needs no matrix and few steps. Files have the matrix all the same, and one that is different counts.
+Vectors can be reduced to fewer dimensions with the signs of a Hadamard matrix, as in Redis. Output i is the
+product of row i and the vector, where component j is negated if i and j have an odd number of bits in common.
+This is a Walsh-Hadamard transform, which is fast and needs no matrix. Files store the matrix anyway; if a
+file has a different one, that one is used.
 
 Source: Redis 8's pages of these commands.
 """
@@ -27,12 +29,12 @@ from node.engine.vectors.nodes cimport (
 from node.engine.vectors.search cimport Search, close_search
 from node.engine.vectors.shared cimport hold_searches, let_go_on
 
-cdef Search _search  # of those who add vectors
+cdef Search _search  # reused for adding vectors
 cdef int64_t _sets_made = 0
 
 
 cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dimensions, uint32_t links_max) noexcept nogil:
-    """An empty one, with one owner; `given_dimensions` is 0 where vectors are not reduced."""
+    """An empty set with one owner. `given_dimensions` is 0 if vectors are not reduced."""
     cdef VectorSet* set = <VectorSet*> allocate(sizeof(VectorSet))
     global _sets_made
     memset(set, 0, sizeof(VectorSet))
@@ -48,7 +50,7 @@ cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dim
 
 
 cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t place) noexcept nogil:
-    """Adds one that is not there, whose node is yet to come; returns its record."""
+    """Adds a new member and returns its record. The caller adds its node afterwards."""
     cdef char* member = new_record(name, size, STRING, <const char*> &place, PLACE_BYTES, 0, NULL)
     insert(&set.table, member, hash_of(name, size))
     add_entry(&set.ranking, member, 0)
@@ -64,7 +66,7 @@ cdef char* find_member(const VectorSet* set, const char* name, size_t size) noex
 cdef bint add_vector(
     VectorSet* set, const char* name, size_t size, const Point* point, float length, size_t effort
 ) noexcept nogil:
-    """Gives a member a vector, which must be in the graph's form; whether the member is new. `effort` is `add_node`'s."""
+    """Sets a member's vector, given in the graph's form; True if the member is new. `effort` is EF."""
     cdef char* member = find_member(set, name, size)
     cdef uint32_t place = 0
     cdef Attributes* attributes = NULL
@@ -93,7 +95,7 @@ cdef bint add_vector(
 
 
 cdef bint remove_vector(VectorSet* set, const char* name, size_t size) noexcept nogil:
-    """Removes a member; False when it is not there."""
+    """Removes a member; False if it does not exist."""
     cdef char* member = take(&set.table, name, size, hash_of(name, size))
     cdef bint is_shared
     if member == NULL:
@@ -109,7 +111,7 @@ cdef bint remove_vector(VectorSet* set, const char* name, size_t size) noexcept 
 
 
 cdef bint set_attributes(VectorSet* set, const char* name, size_t size, const char* text, size_t text_size) noexcept nogil:
-    """Gives a member attributes, an empty text for none; False when it is not there."""
+    """Sets a member's attributes; an empty text removes them. False if the member does not exist."""
     cdef const char* member = find_member(set, name, size)
     cdef Node* node
     cdef bint is_shared
@@ -124,11 +126,11 @@ cdef bint set_attributes(VectorSet* set, const char* name, size_t size, const ch
     return True
 
 
-# Fewer dimensions
+# Dimension reduction
 
 
 cdef void reduce(const VectorSet* set, float* vector) noexcept nogil:
-    """Brings a vector of the set's `given_dimensions` to those of its graph, in place."""
+    """Projects a vector from the set's `given_dimensions` to the graph's dimensions, in place."""
     cdef uint32_t given = set.given_dimensions, left = set.graph.dimensions, size = 1, at, other, half
     cdef float scale = 1 / sqrtf(given), sum
     cdef float* reduced
@@ -170,7 +172,7 @@ cdef size_t _length(const char* record) noexcept nogil:
 
 
 cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
-    """Members are measured as far as `samples` goes, and stand for the others."""
+    """Measures up to `samples` members and extrapolates to the rest."""
     cdef const VectorSet* set = <const VectorSet*> value
     cdef size_t total = 0, seen = 0, bucket = 0, place = 0
     cdef const char* record = following(&set.table, &bucket, &place)

@@ -1,1 +1,1 @@
-"""Sorted sets: their value, their commands, their part of a file."""
+"""Sorted sets: their storage, commands and file format."""

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Unions, intersections and differences of sorted sets; a plain set counts as one whose scores are all 1.
+"""Unions, intersections and differences of sorted sets. In a plain set, every member has the score 1.
 
-Sources are taken from the smallest to the largest, as Redis does: the order shows where floating-point sums round, or are those
-of infinities.
+Sources are processed from smallest to largest, as in Redis. The order matters when floating-point sums round
+or involve infinities.
 """
 
 from libc.math cimport isnan
@@ -35,21 +35,21 @@ cdef enum:
     MIN = 1
     MAX = 2
 
-    WEIGHTS = 1  # options that a command has
+    WEIGHTS = 1  # flags for the options that a command accepts
     WITHSCORES = 2
     LIMIT = 4
 
 
 cdef struct Source:  # a set with its weight
-    const char* record  # NULL: there is none
+    const char* record  # NULL for a missing key
     bint is_plain  # a set without scores
-    bint counts  # each member has the score 1
+    bint counts  # AGGREGATE COUNT: each member has the score 1
     Py_ssize_t size
     double weight
-    int place  # among the sources
+    int place  # original index among the sources
 
 
-cdef struct Members:  # those of a source, one after the other
+cdef struct Members:  # iterates over the members of a source
     Cursor scored
     SetCursor plain
     bint is_plain, counts
@@ -57,7 +57,7 @@ cdef struct Members:  # those of a source, one after the other
 
 
 cdef struct Operands:
-    Source* sources  # from the smallest to the largest, but for a difference
+    Source* sources  # sorted from smallest to largest, except for a difference
     int count
     int aggregate
     int form  # of the reply
@@ -68,9 +68,9 @@ cdef struct Operands:
 
 
 cdef bint _read_operands(Request request, Operands* operands, int numkeys_at, int options, const char* none) noexcept nogil:
-    """The sources and the options behind them; False when the request is refused, for too few keys with the words `none`.
+    """Parses the sources and options; False if the request is refused. `none` is the error for numkeys < 1.
 
-    `_close` is to follow in either case.
+    Call `_close` in either case.
     """
     cdef int64_t numkeys
     cdef int nth, word = numkeys_at + 1
@@ -165,7 +165,7 @@ cdef void _open(Members* members, const Source* source) noexcept nogil:
 
 
 cdef inline bint _next(Members* members, Member* member) noexcept nogil:
-    """The next member, which holds until the one after it; False at the end."""
+    """Reads the next member, which stays valid until the next call; False at the end."""
     cdef SetMember plain
     if not members.is_plain:
         if not next_member(&members.scored, member):
@@ -181,7 +181,7 @@ cdef inline bint _next(Members* members, Member* member) noexcept nogil:
 
 
 cdef inline bint _find(const Source* source, const Member* member, double* score) noexcept nogil:
-    """The score that a source has of a member; False when it is not there."""
+    """Looks up a member's score in a source; False if the source lacks the member."""
     cdef SetMember plain
     if not source.is_plain:
         if not find_score(source.record, member.text, member.size, score):
@@ -202,7 +202,7 @@ cdef inline double _weighted(double score, double weight) noexcept nogil:
 
 
 cdef inline double _aggregated(int aggregate, double total, double score) noexcept nogil:
-    """What is not a number after its weight (0 times infinity) loses every comparison."""
+    """Combines two scores. A `score` that weighting made NaN (0 times infinity) loses every comparison."""
     if aggregate == SUM:
         total += score
         return 0 if isnan(total) else total  # the sum of both infinities
@@ -212,7 +212,7 @@ cdef inline double _aggregated(int aggregate, double total, double score) noexce
 
 
 cdef void _add(BigZset* result, const Member* member, double score) noexcept nogil:
-    """Puts in a member that is not there."""
+    """Inserts a new member."""
     insert(
         &result.table, new_record(member.text, member.size, DOUBLE, <const char*> &score, 8, 0, NULL),
         hash_of(member.text, member.size)
@@ -372,7 +372,7 @@ cdef int zintercard(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_ZSETS = {"group": "sorted-set", "categories": ["sortedset"]}

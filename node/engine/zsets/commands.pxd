@@ -1,4 +1,4 @@
-"""What ZADD does, for commands that work out scores: see commands.pyx."""
+"""The core of ZADD, for commands that compute their own scores: see commands.pyx."""
 
 from node.engine.request cimport Request
 

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group sorted-set on single members, and those that take the first or last ones. Ranges are in ranges.pyx,
-unions and their kin in algebra.pyx.
+"""Sorted set commands on single members, and those that pop the first or last members.
 
-A sorted set whose last member goes takes its key with it.
+Ranges are in ranges.pyx; unions, intersections and differences are in algebra.pyx. Removing the last member
+deletes the key.
 
 Source: the pages of these commands; t_zset.c of Redis 7.2 for the order of checks.
 """
@@ -41,10 +41,10 @@ from node.registry.spec import (
 
 cdef enum:
     ON_STACK = 64
-    FEW = 16  # members that are stored at one go
+    FEW = 16  # a new set with up to this many members is built in one step
     FEW_BYTES = 2048
 
-    REPEATS_MAX = 10000000  # elements that one reply repeats: a count of -9 * 10**18 is no reason to fall over
+    REPEATS_MAX = 10000000  # caps ZRANDMEMBER's negative count, so that -9 * 10**18 cannot crash the server
 
 
 # ZADD
@@ -67,7 +67,7 @@ cdef int _option(Request request, int word) noexcept nogil:
 
 
 cdef bint _fit(Request request, int options, int count) noexcept nogil:
-    """Whether options go together; else the request is refused."""
+    """Whether the options are compatible; if not, refuses the request."""
     if options & NX and options & XX:
         request.refuse(b"ERR XX and NX options at the same time are not compatible")
     elif (options & GT and options & (NX | LT)) or (options & LT and options & NX):
@@ -80,7 +80,7 @@ cdef bint _fit(Request request, int options, int count) noexcept nogil:
 
 
 cdef bint _is_wanted(bint is_there, double old, double score, int options) noexcept nogil:
-    """Whether a member that has the score `old`, or is not there, is to get another."""
+    """Whether the options allow setting this score. `old` is the current score, if the member exists."""
     if not is_there:
         return not options & XX
     return not (options & NX or (options & GT and score <= old) or (options & LT and score >= old))
@@ -121,7 +121,7 @@ cdef int _add(Request request, int options) noexcept nogil:
 cdef void set_scores(
     Request request, int first, int step, int count, const double* scores, int options
 ) noexcept nogil:
-    """What ZADD does with members that stand at each `step`th word from `first` on, and their scores."""
+    """Runs ZADD for `count` members with `scores`. The members are every `step`th argument from `first`."""
     cdef Key key
     cdef int found = find_zset(request, &key, 1), nth, outcome, added = 0, changed = 0
     cdef const char* text
@@ -143,7 +143,7 @@ cdef void set_scores(
             return
         create_zset(request, &key, count, request.sizes[first])
     elif count > request.db.small.zset_entries and not is_big(key.record):
-        make_big(&key)  # very many are about to come
+        make_big(&key)  # many members are about to be added
     if options & INCR:
         _increment(request, &key, first, scores[0], options)
         return
@@ -162,7 +162,7 @@ cdef void set_scores(
 
 
 cdef bint _create_small(Request request, Key* key, int first, int step, int count, const double* scores) noexcept nogil:
-    """Stores a new set of few members at one go; False, having done nothing, where that is not to be."""
+    """Stores a new set of few members in one step; False, with nothing changed, if that is not possible."""
     cdef Member[FEW] members
     cdef char[FEW_BYTES] value
     cdef Member member
@@ -177,7 +177,7 @@ cdef bint _create_small(Request request, Key* key, int first, int step, int coun
         for other in range(nth - 1, -1, -1):
             order = compare_members(&members[other], &member)
             if not order:
-                return False  # it is there twice
+                return False  # a duplicate member
             if order > 0:
                 rank = other
         for other in range(nth, rank, -1):
@@ -234,7 +234,7 @@ cdef int zcard(Request request) noexcept nogil:
 
 
 cdef void _reply_score(Request request, const char* record, int word) noexcept nogil:
-    """That of the member at `word`; `record` is NULL where there is no set."""
+    """Replies with the score of the member in argument `word`. `record` is NULL for a missing key."""
     cdef double score
     if record != NULL and find_score(record, request.words[word], request.sizes[word], &score):
         request.reply_double(score)
@@ -292,7 +292,7 @@ cdef int zrevrank(Request request) noexcept nogil:
     return _reply_rank(request, True)
 
 
-# Any members
+# Random members and scanning
 
 
 cdef int zrandmember(Request request) noexcept nogil:
@@ -332,7 +332,7 @@ cdef int zrandmember(Request request) noexcept nogil:
 
 
 cdef void _reply_sample(Request request, const char* record, int64_t count, int form) noexcept nogil:
-    """`count` different members, all where there are fewer."""
+    """Replies with `count` distinct random members, or with all if there are fewer."""
     cdef size_t size = zset_length(record), rank, left = min(<size_t> count, size)
     cdef unsigned char* drawn
     cdef Member member
@@ -344,7 +344,7 @@ cdef void _reply_sample(Request request, const char* record, int64_t count, int 
     request.reply_length(c"*", left * (2 if form and request.version == 2 else 1))
     drawn = <unsigned char*> allocate(size // 8 + 1)
     memset(drawn, 0, size // 8 + 1)
-    if 2 * left > size:  # those that are not replied are fewer
+    if 2 * left > size:  # cheaper to draw the members to leave out
         _draw(request, drawn, size, size - left)
         for rank in range(size):
             if not drawn[rank >> 3] >> (rank & 7) & 1:
@@ -360,7 +360,7 @@ cdef void _reply_sample(Request request, const char* record, int64_t count, int 
 
 
 cdef size_t _draw(Request request, unsigned char* drawn, size_t size, size_t count) noexcept nogil:
-    """Marks so many ranks that are not marked yet, at most half of all together; returns the last one."""
+    """Marks `count` more random ranks and returns the last. At most half of all ranks may end up marked."""
     cdef size_t rank = 0
     while count:
         rank = below(&request.random, size)
@@ -371,8 +371,8 @@ cdef size_t _draw(Request request, unsigned char* drawn, size_t size, size_t cou
 
 
 cdef int _write_all_digits(char* text, double score) noexcept nogil:
-    """As Redis writes the scores of big sets here: 0.1 as 0.10000000000000001."""
-    if is_whole(score) and score != 0:  # which may be -0
+    """Formats a score as Redis's ZSCAN does for big sets: 0.1 as 0.10000000000000001."""
+    if is_whole(score) and score != 0:  # a zero may be -0
         return write_integer(text, <int64_t> score)
     return snprintf(text, DOUBLE_BYTES_MAX, "%.17g", score)
 
@@ -416,11 +416,11 @@ cdef int zscan(Request request) noexcept nogil:
     return 0
 
 
-# The first and the last
+# Popping
 
 
 cdef void _take(Request request, Key* key, bint least, int64_t count, int form) noexcept nogil:
-    """Removes up to `count` members and replies them in the order in which they leave."""
+    """Removes up to `count` members and replies with them in the order of removal."""
     cdef Py_ssize_t size = zset_length(key.record)
     cdef Span span
     count = min(count, size)
@@ -455,7 +455,7 @@ cdef int _pop(Request request, bint least) noexcept nogil:
 
 
 cdef void _take_one(Request request, Key* key, bint least) noexcept nogil:
-    """Removes one member and replies it with its score, in an array with whatever the caller puts around."""
+    """Pops one member and replies with it and its score. For blocking pops, the caller starts the array."""
     cdef Member member
     cdef Span span
     cdef Py_ssize_t size = zset_length(key.record)
@@ -480,7 +480,7 @@ cdef int zpopmax(Request request) noexcept nogil:
 
 
 cdef void _retell(Request request, Key* key, bint least, int64_t count) noexcept nogil:
-    """Replicas are told what it came to; one that has no count says so itself."""
+    """Propagates the pop as ZPOPMIN or ZPOPMAX. If `count` is 0, the command has no count argument."""
     cdef char[20] digits
     request.retell(3 if count else 2)
     request.retell_word(b"ZPOPMIN" if least else b"ZPOPMAX", 7)
@@ -490,7 +490,7 @@ cdef void _retell(Request request, Key* key, bint least, int64_t count) noexcept
 
 
 cdef bint _pop_first(Request request, const Wanted* wanted) noexcept nogil:
-    """Takes from the first set that exists; False when there is none."""
+    """Pops from the first set that exists; False if there is none."""
     cdef Key key
     cdef int word, found
     cdef int64_t count
@@ -515,7 +515,7 @@ cdef int zmpop(Request request) noexcept nogil:
     return 0
 
 
-# With waiting
+# Blocking pops
 
 
 cdef int bzmpop(Request request) noexcept nogil:
@@ -552,7 +552,7 @@ cdef int bzpopmax(Request request) noexcept nogil:
     return _pop_or_wait(request, False)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_ZSETS = {"group": "sorted-set", "categories": ["sortedset"]}

@@ -1,4 +1,4 @@
-"""What the commands of sorted sets share: see common.pyx."""
+"""Helpers shared by the sorted set commands: see common.pyx."""
 
 from libc.stdint cimport int64_t
 
@@ -6,10 +6,10 @@ from node.engine.request cimport Key, Request
 from node.engine.zsets.value cimport Member, Span, BigZset
 
 cdef enum:
-    # How members are replied
+    # Reply formats for members
     ALONE = 0
-    WITH_SCORES = 1  # behind each in RESP2, in pairs in RESP3
-    PAIRS = 2  # in either version
+    WITH_SCORES = 1  # a flat list in RESP2, pairs in RESP3
+    PAIRS = 2  # pairs in both versions
 
 
 cdef int read_zset(Request request, Key* key, int word) noexcept nogil

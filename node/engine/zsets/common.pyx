@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of sorted sets share: the set at a key, its last member's end, replies of members."""
+"""Helpers shared by the sorted set commands: key lookup, deleting empty sets, replying with members."""
 
 from libc.stdint cimport int64_t
 from libc.stdlib cimport free
@@ -29,19 +29,19 @@ cdef const char* EMPTY = b"\0\0\0\0\2"  # no members, and scores of two bytes
 
 
 cdef int read_zset(Request request, Key* key, int word) noexcept nogil:
-    """The set whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type."""
+    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
     request.read(key, word)
     return of_type(request, key, is_zset)
 
 
 cdef int find_zset(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_zset`, but for writing: counts neither a hit nor a miss."""
     request.find(key, word)
     return of_type(request, key, is_zset)
 
 
 cdef void create_zset(Request request, Key* key, int64_t count, int64_t longest) noexcept nogil:
-    """Stores an empty set for a key that is not there, in the form that so many members, one of them so long, begin with."""
+    """Stores an empty set at a missing key, in the encoding for `count` members of up to `longest` bytes."""
     cdef BigZset* zset
     if count <= request.db.small.zset_entries and longest <= request.db.small.zset_value:
         request.put(key, SMALL_ZSET, EMPTY, EMPTY_BYTES)
@@ -57,7 +57,7 @@ cdef void drop_if_empty(Request request, Key* key) noexcept nogil:
 
 
 cdef int store_zset(Request request, int word, BigZset* zset, const char* event) noexcept nogil:
-    """Stores the outcome of a command in place of anything; an empty one removes the key. Replies how many members it has."""
+    """Stores a result over any old value and replies with its size. An empty result deletes the key."""
     cdef Key key
     cdef Buffer value
     cdef int kind
@@ -77,7 +77,7 @@ cdef int store_zset(Request request, int word, BigZset* zset, const char* event)
 
 
 cdef bint number(Request request, int word, double* value) noexcept nogil:
-    """A number, which may be infinite; False when the request is refused for it."""
+    """Parses a float, which may be infinite; refuses the request and returns False if it is invalid."""
     if parse_double(request.words[word], request.sizes[word], value):
         return True
     request.refuse(b"ERR value is not a valid float")
@@ -96,7 +96,7 @@ cdef void reply_member(Request request, const Member* member, int form) noexcept
 
 
 cdef void reply_span(Request request, const char* record, Span span, bint reverse, int form) noexcept nogil:
-    """The members of a span, with `reverse` the last one first."""
+    """Replies with the members of a span, in reverse order if `reverse` is set."""
     cdef Cursor cursor
     cdef Member member
     request.reply_length(c"*", (span.stop - span.start) * (2 if form == WITH_SCORES and request.version == 2 else 1))

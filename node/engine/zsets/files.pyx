@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Sorted sets in RDB files: members with their scores, one by one or packed.
 
-A score is 8 bytes. Before Redis 4.0 it was text behind its length, in which 253 to 255 stood for what is not a number and for the two
-infinities. A packed score is text.
+A score is 8 bytes. Before Redis 4.0, it was a length byte followed by text; the lengths 253 to 255 stood for
+NaN and the two infinities. A packed score is text.
 
 Source: rdb.c of Redis 2.4 to 8.8.
 """
@@ -64,7 +64,7 @@ cdef void _save_packed(const char* record, Saving* to) noexcept nogil:
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
-    """The greatest first where there are many: Redis inserts fastest before all others."""
+    """Writes a big set from the highest score down, because Redis inserts fastest at the front."""
     cdef const Ranking* ranking
     cdef size_t left = STEP_ELEMENTS
     cdef Place place
@@ -73,7 +73,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         return ZSET_LISTPACK
     ranking = &big_zset(record).ranking
     if not to.goes_on:
-        to.place = ranking.count  # that are still to be written
+        to.place = ranking.count  # members still to be written
         write_length(&to.out, to.place)
     if to.place:
         locate(ranking, to.place - 1, &place)
@@ -92,7 +92,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
 
 
 cdef bint _skip_texts(Input* data, uint64_t count) noexcept nogil:
-    """Whether so many members with their scores as text are there."""
+    """Whether `count` members with text scores have arrived in full."""
     cdef Input ahead = data[0]
     while count and skip_strings(&ahead, 1) and has(&ahead, 1):
         if not skip_bytes(&ahead, 1 if ahead.at[0] >= NO_NUMBER else 1 + ahead.at[0], 1):
@@ -131,7 +131,7 @@ cdef bint _read_score(Elements* members, Input* data, int code, Loaded* value, d
 
 
 cdef inline bint _is_ascending(const char* first, const char* second) noexcept nogil:
-    """Of two items."""
+    """Whether item `first` sorts before item `second`."""
     cdef const char* one
     cdef const char* other
     cdef size_t size, other_size
@@ -143,7 +143,7 @@ cdef inline bint _is_ascending(const char* first, const char* second) noexcept n
 
 
 cdef bint _read_packed(Elements* members, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
-    """Straight into the form that a small one has. False for a set that is none, as `data` tells, or is too big or not in order."""
+    """Reads a packed set directly as a small set. False if invalid (see `data`), too big or unsorted."""
     cdef Text text
     cdef double score, last = 0
     cdef uint32_t count = 0, rank
@@ -182,7 +182,7 @@ cdef bint _read_packed(Elements* members, Input* data, int code, const Limits* l
 
 
 cdef void _rank(BigZset* zset, Buffer* read) noexcept nogil:
-    """Members come in order, as a rule the greatest first: then nothing need be sorted."""
+    """Builds the ranking. Files usually list members in descending order, so reversing leaves them sorted."""
     cdef Entry* entries = <Entry*> read.start
     cdef Py_ssize_t count = zset.table.count, at
     for at in range(count // 2):
@@ -192,7 +192,7 @@ cdef void _rank(BigZset* zset, Buffer* read) noexcept nogil:
 
 
 cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
-    """Reads on, to the end or for a step. `value.name` gathers an `Entry` for each member."""
+    """Reads the remaining members, or one step of them. `value.name` collects an `Entry` for each."""
     cdef BigZset* zset = <BigZset*> value.draft
     cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD
     cdef Filling filling

@@ -1,4 +1,4 @@
-"""Arguments and replies of commands on places: see geo.pyx."""
+"""Arguments and replies of the geo commands: see geo.pyx."""
 
 from node.engine.request cimport Request
 from node.engine.zsets.geohash cimport Place

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The group geo: sorted sets whose scores are places (geohash.pyx). Searches are in geo_search.pyx.
+"""Geo commands: sorted sets whose scores encode positions (geohash.pyx). Searches are in geo_search.pyx.
 
-GEOADD is a ZADD of the scores that it works out, and this is what replicas are told.
+GEOADD computes the scores and then runs as a ZADD, which is also how it is propagated.
 """
 
 from libc.math cimport llrint
@@ -22,14 +22,14 @@ from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DENYOOM, READONLY, RO, RW, UPDATE, WRITE, compiled
 
 cdef enum:
-    SHOWN_BYTES = 400  # of a number with all digits before the point, and 17 behind it
+    SHOWN_BYTES = 400  # enough for all digits before the point and 17 after it
 
 
 # Arguments and replies
 
 
 cdef bint read_place(Request request, int word, Place* place) noexcept nogil:
-    """Longitude and latitude; False when the request is refused for them."""
+    """Parses longitude and latitude; refuses the request and returns False if they are invalid."""
     cdef char[2 * SHOWN_BYTES] why
     if not number(request, word, &place.longitude) or not number(request, word + 1, &place.latitude):
         return False
@@ -41,7 +41,7 @@ cdef bint read_place(Request request, int word, Place* place) noexcept nogil:
 
 
 cdef bint read_unit(Request request, int word, double* unit_m) noexcept nogil:
-    """A unit of distance in metres; False when the request is refused for it."""
+    """Parses a distance unit into metres; refuses the request and returns False if it is unknown."""
     if request.is_word(word, b"m"):
         unit_m[0] = 1
     elif request.is_word(word, b"km"):
@@ -57,11 +57,11 @@ cdef bint read_unit(Request request, int word, double* unit_m) noexcept nogil:
 
 
 cdef void reply_distance(Request request, double distance) noexcept nogil:
-    """With four digits behind the point, of which the last is rounded to even."""
+    """Replies with a distance to four decimal places, rounding half to even."""
     cdef int64_t parts = llrint(distance * 10000)
     cdef char[SHOWN_BYTES] text
     cdef int size = write_integer(text, parts // 10000)
-    parts = parts % 10000 + 10000  # whose first digit becomes the point
+    parts = parts % 10000 + 10000  # the leading 1 is overwritten with the point
     write_integer(text + size, parts)
     text[size] = c"."
     request.reply_bulk(text, size + 5)
@@ -107,7 +107,7 @@ cdef int geoadd(Request request) noexcept nogil:
 
 
 cdef void _retell(Request request, int at, int count, const double* scores) noexcept nogil:
-    """The options stand up to `at`, the members behind their places."""
+    """Propagates GEOADD as ZADD. The options end at argument `at`; each member follows its coordinates."""
     cdef char[20] digits
     cdef int word
     request.retell(at + 2 * count)
@@ -120,7 +120,7 @@ cdef void _retell(Request request, int at, int count, const double* scores) noex
 
 
 cdef bint _find_place(Request request, const Key* key, int word, Place* place) noexcept nogil:
-    """Where the member at `word` is; False when it is not there."""
+    """Looks up the position of the member in argument `word`; False if the member does not exist."""
     cdef double score
     if key.record == NULL or not find_score(key.record, request.words[word], request.sizes[word], &score):
         return False
@@ -176,7 +176,7 @@ cdef int geopos(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_GEO = {"group": "geo", "categories": ["geo"], "since": "3.2.0"}

@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Searches in geospatial indexes: GEOSEARCH, GEOSEARCHSTORE, and the older GEORADIUS in its four names.
+"""Searches in geospatial indexes: GEOSEARCH, GEOSEARCHSTORE, and the four variants of the older GEORADIUS.
 
-All of them are one search with other words for it. Members come cell by cell in the order of Redis (`find_cells`) unless they are
-sorted by distance; those at the same distance keep that order. No more are kept than are told: a search of the whole world may
-find millions.
+All are the same search with different syntax. Members are returned cell by cell in Redis's order
+(`find_cells`) unless they are sorted by distance; ties keep that order. Matches beyond COUNT are discarded
+along the way, because a search of the whole world may find millions.
 """
 
 from libc.stdint cimport INT32_MAX, INT64_MIN, int64_t
@@ -38,7 +38,7 @@ cdef enum:
 
     CORNERS_MIN = 3
 
-    BY_WORDS = 1  # kinds of commands: centre and shape are options
+    BY_WORDS = 1  # flags for kinds of commands; this one: centre and shape are given as options
     MAY_STORE = 2  # STORE and STOREDIST name a target
     STORES = 4  # the first key is the target
 
@@ -46,18 +46,18 @@ cdef enum:
 cdef struct Found:  # a member within the shape
     double distance_m
     Member member
-    size_t place  # in the order in which they were found
+    size_t place  # sequence number in the order found
 
 
 cdef struct Search:
-    const char* record  # the index; NULL: there is none
+    const char* record  # the index; NULL for a missing key
     Shape shape
-    int target  # the word, 0: what is found is replied
+    int target  # index of the destination key argument; 0: reply with the results
     int64_t count  # 0: all
     int order
     bint any, stores_distance, with_distance, with_hash, with_place
     bint has_member, has_place, has_radius, has_box
-    # What was found
+    # Results
     Found* found
     size_t size, room
 
@@ -96,7 +96,7 @@ cdef bint _read_box(Request request, int word, Search* search) noexcept nogil:
 
 
 cdef int _read_polygon(Request request, int word, Search* search) noexcept nogil:
-    """How many words its corners take with their number, -1 when the request is refused for them."""
+    """Parses BYPOLYGON's count and corners; returns the arguments consumed, or -1 if refused."""
     cdef int64_t count
     cdef Place* corners
     cdef int nth
@@ -117,7 +117,7 @@ cdef int _read_polygon(Request request, int word, Search* search) noexcept nogil
 
 
 cdef bint _read_member(Request request, int word, Search* search) noexcept nogil:
-    """The centre is where a member is."""
+    """Sets the centre to the position of the member in argument `word`."""
     cdef double score
     if search.record == NULL:
         return True
@@ -128,7 +128,7 @@ cdef bint _read_member(Request request, int word, Search* search) noexcept nogil
 
 
 cdef bint _read_flag(Request request, int word, Search* search, int kind) noexcept nogil:
-    """An option without arguments; False when it is none."""
+    """Parses an option without arguments; False if the argument is not one."""
     if request.is_word(word, b"withdist"):
         search.with_distance = True
     elif request.is_word(word, b"withhash"):
@@ -149,7 +149,7 @@ cdef bint _read_flag(Request request, int word, Search* search, int kind) noexce
 
 
 cdef int _read_option(Request request, int word, Search* search, int kind) noexcept nogil:
-    """An option with arguments; how many it has, -1 when the request is refused for it."""
+    """Parses an option with arguments; returns how many it has, or -1 if the request is refused."""
     cdef int given = request.count - word - 1, taken = 0
     cdef bint is_right = True
     if given >= 1 and request.is_word(word, b"count"):
@@ -167,7 +167,7 @@ cdef int _read_option(Request request, int word, Search* search, int kind) noexc
     ):
         taken = _read_polygon(request, word + 1, search)
         is_right = taken > 0
-    elif search.shape.corners != NULL:  # which have a centre
+    elif search.shape.corners != NULL:  # a polygon already defines the centre
         is_right = False
     elif given >= 1 and not search.has_place and request.is_word(word, b"frommember"):
         taken, search.has_member = 1, True
@@ -184,13 +184,13 @@ cdef int _read_option(Request request, int word, Search* search, int kind) noexc
     else:
         is_right = False
     if not is_right:
-        request.refuse_syntax()  # unless it is refused already
+        request.refuse_syntax()  # no effect if the request is already refused
         return -1
     return taken
 
 
 cdef bint _read_search(Request request, int options, int kind, Search* search) noexcept nogil:
-    """What stands behind the index; `options` are the first word that may be one. False when the request is refused."""
+    """Parses the arguments after the key; the options start at index `options`. False if refused."""
     cdef char[WHY_BYTES] why
     cdef int word = options, taken
     if not kind & BY_WORDS:
@@ -247,7 +247,7 @@ cdef int _compare_descending(const void* one, const void* other) noexcept nogil:
 
 
 cdef void _sort(Search* search) noexcept nogil:
-    """Sorts what was found, and forgets what is beyond the count."""
+    """Sorts the results and drops those beyond COUNT."""
     if search.order:
         qsort(search.found, search.size, sizeof(Found), _compare if search.order == ASCENDING else _compare_descending)
         if search.count and search.size > <size_t> search.count:
@@ -255,7 +255,7 @@ cdef void _sort(Search* search) noexcept nogil:
 
 
 cdef void _find(Search* search) noexcept nogil:
-    """Finds the members within the shape, sorted and cut as was asked for. COUNT alone means the nearest."""
+    """Finds the members within the shape, sorted and limited as requested. COUNT alone means the nearest."""
     cdef Cells[RANGES_MAX] cells
     cdef Cursor cursor
     cdef ScoreRange scores
@@ -267,7 +267,8 @@ cdef void _find(Search* search) noexcept nogil:
     cdef int nth
     if search.count and not search.any and not search.order:
         search.order = ASCENDING
-    most = 4 * <size_t> search.count + FIRST_ROOM if search.count else <size_t> -1  # before those too far are forgotten
+    # Once there are more than `most` results, those beyond COUNT are dropped.
+    most = 4 * <size_t> search.count + FIRST_ROOM if search.count else <size_t> -1
     scores.low_open, scores.high_open = False, True
     for nth in range(find_cells(&search.shape, cells)):
         scores.low, scores.high = <double> cells[nth].low, <double> cells[nth].high
@@ -335,7 +336,7 @@ cdef void _store(Request request, const Search* search, const char* event) noexc
 
 
 cdef int _run(Request request, int source, int options, int kind) noexcept nogil:
-    """A search in the index whose key stands at `source`."""
+    """Runs a search on the index whose key is in argument `source`."""
     cdef Search search
     cdef Key key
     if read_zset(request, &key, source) == REFUSED:
@@ -383,7 +384,7 @@ cdef int georadiusbymember_ro(Request request) noexcept nogil:
     return _run(request, 1, 5, 0)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 _TARGETS = (b"STORE", b"STOREDIST")
@@ -394,8 +395,9 @@ def _stored_at(start_from):
 
 
 def _keys_with_targets(options):
-    """Of several targets the last one is written. All are told: who looks at the first alone (as the key specifications have it)
-    would let a client write where it may not.
+    """A key finder that reports every STORE and STOREDIST target, although only the last one is written.
+
+    Checking only the first, as the key specifications do, would let a client write where it may not.
     """
 
     def find(argv):

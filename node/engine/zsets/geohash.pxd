@@ -1,9 +1,9 @@
-"""Places on the globe as numbers: see geohash.pyx."""
+"""Positions on the globe as numbers: see geohash.pyx."""
 
 from libc.stdint cimport uint64_t
 
 cdef enum:
-    TEXT_BYTES = 11  # of a geohash as the world writes it
+    TEXT_BYTES = 11  # of a standard geohash string
     RANGES_MAX = 9
 
 
@@ -11,15 +11,15 @@ cdef struct Place:
     double longitude, latitude  # degrees east and north
 
 
-cdef struct Shape:  # what is searched
+cdef struct Shape:  # the search area
     Place centre
     double width, height  # of a box, in its unit; `height` is negative for a circle, whose radius is `width`
     double unit_m
-    const Place* corners  # of a polygon, whose centre and bounds follow from them; else NULL
+    const Place* corners  # of a polygon, from which its centre and bounds are computed; otherwise NULL
     int corner_count
 
 
-cdef struct Cells:  # from which score to before which one
+cdef struct Cells:  # a range of scores; `high` is exclusive
     uint64_t low, high
 
 

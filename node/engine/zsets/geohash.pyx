@@ -1,13 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Places on the globe as numbers: geohashes of 52 bits, distances, and which scores a search has to look at.
+"""Positions on the globe as numbers: 52-bit geohashes, distances, and the score ranges that a search scans.
 
-Longitude and latitude are each made a fraction of their range, of as many bits as the *step* says, and the bits are interleaved,
-longitude first. Places near each other thus mostly share the first bits, and a cell (a prefix) is one range of numbers: those of
-a sorted set's scores, at step 26. A search looks at the cell that holds its centre, of a step at which a cell is about as large as
-what is searched, and at the eight around it, where they can hold anything at all.
+Longitude and latitude are each scaled to a fraction of their range with *step* bits, and the bits are
+interleaved, longitude first. So nearby positions usually share a prefix, and a cell (a prefix) is one range
+of numbers. A sorted set's scores are these numbers at step 26. A search picks a step whose cells are about as
+large as the search area. It scans the cell of the centre, and those of its eight neighbours that can match.
 
-Floating-point operations are those of Redis in their order, so that distances and scores are the same to the last bit, and members
-are found in the same order.
+The floating-point operations are the same as in Redis and in the same order. So distances and scores match to
+the last bit, and members are found in the same order.
 
 Source: the pages of GEOADD and GEOSEARCH; geohash.c, geohash_helper.c and geo.c of Redis 7.2, and of Valkey 9 for polygons.
 """
@@ -19,22 +19,22 @@ cdef enum:
     STEP_MAX = 26
 
 cdef double LONGITUDE_MAX = 180.0
-cdef double LATITUDE_MAX = 85.05112878  # as far as the square Mercator map (EPSG:3857) goes to the poles
+cdef double LATITUDE_MAX = 85.05112878  # the latitude limit of the square Mercator map (EPSG:3857)
 cdef double EARTH_RADIUS_M = 6372797.560856
 cdef double MERCATOR_MAX_M = 20037726.37
 cdef double RADIANS = M_PI / 180.0
 cdef double CELLS = 4503599627370496.0  # 2^52
-cdef double SURELY = 1.000001  # beyond any rounding
+cdef double SURELY = 1.000001  # a margin larger than any rounding error
 cdef const char* ALPHABET = b"0123456789bcdefghjkmnpqrstuvwxyz"
 cdef uint64_t EVEN_BITS = 0x5555555555555555
 cdef uint64_t ODD_BITS = 0xAAAAAAAAAAAAAAAA
 
-cdef int[8][2] NEIGHBOURS = [  # steps east and north, in the order in which the cells around the centre's are looked at
+cdef int[8][2] NEIGHBOURS = [  # (east, north) offsets of the neighbouring cells, in scan order
     [0, 1], [0, -1], [1, 0], [-1, 0], [1, 1], [-1, 1], [1, -1], [-1, -1],
 ]
 
 
-cdef struct Area:  # degrees; a cell, or what encloses a search
+cdef struct Area:  # in degrees; a cell, or the bounding box of a search
     double west, south, east, north
 
 
@@ -47,7 +47,7 @@ cdef bint is_place(const Place* place) noexcept nogil:
 
 
 cdef inline uint64_t _spread(uint64_t bits) noexcept nogil:
-    """32 bits with a zero before each."""
+    """Spreads 32 bits over the even bit positions of 64."""
     bits = (bits | bits << 16) & <uint64_t> 0x0000FFFF0000FFFF
     bits = (bits | bits << 8) & <uint64_t> 0x00FF00FF00FF00FF
     bits = (bits | bits << 4) & <uint64_t> 0x0F0F0F0F0F0F0F0F
@@ -56,7 +56,7 @@ cdef inline uint64_t _spread(uint64_t bits) noexcept nogil:
 
 
 cdef inline uint32_t _gathered(uint64_t bits) noexcept nogil:
-    """Each other one of 64 bits."""
+    """Gathers the even bits of 64 into 32."""
     bits &= EVEN_BITS
     bits = (bits | bits >> 1) & <uint64_t> 0x3333333333333333
     bits = (bits | bits >> 2) & <uint64_t> 0x0F0F0F0F0F0F0F0F
@@ -73,7 +73,7 @@ cdef uint64_t _encode(const Place* place, int step, double latitude_max) noexcep
 
 
 cdef uint64_t cell_of(const Place* place) noexcept nogil:
-    """The number of a place, which is its score."""
+    """The 52-bit geohash of a position, which is its score."""
     return _encode(place, STEP_MAX, LATITUDE_MAX)
 
 
@@ -91,7 +91,7 @@ cdef Area _decode(uint64_t cell, int step) noexcept nogil:
 
 
 cdef Place place_of(double score) noexcept nogil:
-    """The middle of the cell that a score names, which any other number does in some way as well."""
+    """The centre of the cell that a score encodes. A score that is no geohash still yields some position."""
     cdef uint64_t cell
     cdef Area area
     cdef Place place
@@ -108,7 +108,7 @@ cdef Place place_of(double score) noexcept nogil:
 
 
 cdef void write_geohash(const Place* place, char* to) noexcept nogil:
-    """The geohash as the world writes it; there latitudes go up to 90 degrees."""
+    """Writes the standard geohash string, whose latitudes go up to 90 degrees."""
     cdef uint64_t cell = _encode(place, STEP_MAX, 90.0)
     cdef int at
     for at in range(TEXT_BYTES - 1):
@@ -120,12 +120,12 @@ cdef void write_geohash(const Place* place, char* to) noexcept nogil:
 
 
 cdef inline double _latitude_distance_m(double a, double b) noexcept nogil:
-    """Between two places of the same longitude."""
+    """The distance between two latitudes along a meridian."""
     return EARTH_RADIUS_M * fabs(b * RADIANS - a * RADIANS)
 
 
 cdef double distance_m(const Place* a, const Place* b) noexcept nogil:
-    """Along the surface of a sphere, by the haversine formula."""
+    """The great-circle distance, by the haversine formula."""
     cdef double v = sin((b.longitude * RADIANS - a.longitude * RADIANS) / 2), u, first, second, square
     if v == 0.0:
         return _latitude_distance_m(a.latitude, b.latitude)
@@ -136,7 +136,7 @@ cdef double distance_m(const Place* a, const Place* b) noexcept nogil:
 
 
 cdef void find_centre(Shape* shape) noexcept nogil:
-    """The centre of a polygon is the mean of its corners on the globe."""
+    """Sets a polygon's centre to the mean of its corners on the globe."""
     cdef double x = 0, y = 0, z = 0, latitude, longitude
     cdef int nth
     for nth in range(shape.corner_count):
@@ -151,7 +151,7 @@ cdef void find_centre(Shape* shape) noexcept nogil:
 
 
 cdef bint _is_in_polygon(const Shape* shape, const Place* place) noexcept nogil:
-    """Whether a line from the place to the east crosses an odd number of sides. Degrees are taken for a plane."""
+    """Whether a ray going east from the position crosses an odd number of sides. Treats degrees as planar."""
     cdef const Place* a
     cdef const Place* b = &shape.corners[shape.corner_count - 1]
     cdef bint is_in = False
@@ -167,7 +167,10 @@ cdef bint _is_in_polygon(const Shape* shape, const Place* place) noexcept nogil:
 
 
 cdef bint is_within(const Shape* shape, const Place* place, double* distance) noexcept nogil:
-    """Whether a place is in the shape, and how far from its centre: a box reaches east and west along the place's latitude."""
+    """Whether a position is in the shape; if so, sets its `distance` from the centre.
+
+    The width of a box is measured along the position's latitude.
+    """
     cdef Place beside
     if shape.corners != NULL:
         if not _is_in_polygon(shape, place):
@@ -176,7 +179,7 @@ cdef bint is_within(const Shape* shape, const Place* place, double* distance) no
         return True
     if shape.height < 0:
         if _latitude_distance_m(shape.centre.latitude, place.latitude) > shape.width * shape.unit_m * SURELY:
-            return False  # as most are
+            return False  # a shortcut that rejects most positions
         distance[0] = distance_m(&shape.centre, place)
         return distance[0] <= shape.width * shape.unit_m
     if _latitude_distance_m(place.latitude, shape.centre.latitude) > shape.height * shape.unit_m / 2:
@@ -192,9 +195,7 @@ cdef bint is_within(const Shape* shape, const Place* place, double* distance) no
 
 
 cdef int find_cells(const Shape* shape, Cells* cells) noexcept nogil:
-    """From which score to before which one the members in a shape are, range by range as to be looked at; returns how many
-    ranges, RANGES_MAX at most.
-    """
+    """Fills `cells` with the score ranges to scan, in order; returns how many (at most RANGES_MAX)."""
     cdef Area bounds = _bounds(shape), area
     cdef int step = _step(shape), count = 1, nth, shift
     cdef uint64_t cell, neighbour, last
@@ -209,7 +210,7 @@ cdef int find_cells(const Shape* shape, Cells* cells) noexcept nogil:
         if step >= 2 and _is_useless(&area, &bounds, NEIGHBOURS[nth][0], NEIGHBOURS[nth][1]):
             continue
         neighbour = _moved(cell, NEIGHBOURS[nth][0], NEIGHBOURS[nth][1], step)
-        # Where there are few cells, the same comes again from the other side; but the first is never skipped.
+        # With few cells, the map wraps around and a neighbour repeats. The first is never skipped, though.
         if count == 1 or neighbour != last:
             cells[count].low, cells[count].high = neighbour << shift, neighbour + 1 << shift
             count += 1
@@ -218,7 +219,7 @@ cdef int find_cells(const Shape* shape, Cells* cells) noexcept nogil:
 
 
 cdef void _half_sides_m(const Shape* shape, double* width, double* height) noexcept nogil:
-    """How far a shape reaches to east and west, and to north and south."""
+    """The half width and half height of a shape."""
     if shape.height < 0:
         width[0] = height[0] = shape.width * shape.unit_m
     else:
@@ -238,7 +239,7 @@ cdef Area _bounds_of_corners(const Shape* shape) noexcept nogil:
 
 
 cdef double _polygon_reach_m(const Shape* shape) noexcept nogil:
-    """From the centre to the corner of the bounds that is farthest away."""
+    """The distance from the centre to the farthest corner of the bounding box."""
     cdef Area bounds = _bounds_of_corners(shape)
     cdef Place corner
     cdef double reach_m = 0
@@ -251,7 +252,7 @@ cdef double _polygon_reach_m(const Shape* shape) noexcept nogil:
 
 
 cdef Area _bounds(const Shape* shape) noexcept nogil:
-    """What encloses a shape: on the half of the globe where it is, its edge nearer to the pole is used."""
+    """The bounding box of a shape. Its width is computed at the edge that is nearer to the pole."""
     cdef double half_width, half_height, height, edge, width
     cdef Area bounds
     if shape.corners != NULL:
@@ -266,7 +267,7 @@ cdef Area _bounds(const Shape* shape) noexcept nogil:
 
 
 cdef int _step(const Shape* shape) noexcept nogil:
-    """At how many bits a cell is about as large as what is searched; fewer near the poles."""
+    """The step at which a cell is about as large as the search area; lower near the poles."""
     cdef double width = shape.width / 2, height = shape.height / 2
     cdef double reach_m = (
         shape.width * shape.unit_m if shape.height < 0 else sqrt(width * width + height * height) * shape.unit_m
@@ -284,7 +285,7 @@ cdef int _step(const Shape* shape) noexcept nogil:
 
 
 cdef bint _reaches(const Place* centre, int step, const Area* bounds) noexcept nogil:
-    """Whether the cells around the centre's reach as far as what is searched."""
+    """Whether the centre's cell and its neighbours cover the bounding box."""
     cdef uint64_t cell = _encode(centre, step, LATITUDE_MAX)
     return not (
         _decode(_moved(cell, 0, 1, step), step).north < bounds.north
@@ -295,7 +296,7 @@ cdef bint _reaches(const Place* centre, int step, const Area* bounds) noexcept n
 
 
 cdef bint _is_useless(const Area* area, const Area* bounds, int east, int north) noexcept nogil:
-    """Whether what is searched ends within the centre's cell in the direction of a neighbour."""
+    """Whether a neighbour can be skipped: in its direction, the search area ends inside the centre's cell."""
     return (
         (north < 0 and area.south < bounds.south)
         or (north > 0 and area.north > bounds.north)
@@ -305,7 +306,7 @@ cdef bint _is_useless(const Area* area, const Area* bounds, int east, int north)
 
 
 cdef uint64_t _moved(uint64_t cell, int east, int north, int step) noexcept nogil:
-    """The cell so many (-1 to 1) cells away; beyond the edge of the map it is one of the opposite edge."""
+    """The cell at an offset of -1 to 1 cells east and north. Wraps around at the edges of the map."""
     cdef uint64_t whole = (<uint64_t> 1 << 2 * step) - 1
     cdef uint64_t column = cell & ODD_BITS, row = cell & EVEN_BITS
     if east:
@@ -316,5 +317,5 @@ cdef uint64_t _moved(uint64_t cell, int east, int north, int step) noexcept nogi
 
 
 cdef inline uint64_t _counted(uint64_t spread, int by, uint64_t between) noexcept nogil:
-    """One more or less of a number whose bits have others `between` them, which carry across."""
+    """Adds `by` (1 or -1) to an interleaved number. The mask `between` fills the gaps, so carries cross."""
     return spread + between + 1 if by > 0 else (spread | between) - (between + 1)

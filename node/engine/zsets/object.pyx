@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sorted sets for Python code, which reads them to sort, to write files, to tell of them, and makes them from files."""
+"""Sorted sets for Python code, which reads them to sort, save and report, and builds them from files."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
@@ -24,11 +24,11 @@ Entry = tuple[float, bytes]
 
 
 cdef class Zset(Held):
-    """Members with scores, in the order of both."""
+    """Members with scores, ordered by (score, member)."""
 
     @classmethod
     def from_entries(cls, entries, limits):
-        """A set in the most compact encoding allowed; the last entry of a member counts."""
+        """Builds a set in the most compact encoding allowed. For a repeated member, the last entry wins."""
         cdef BigZset* zset = new_zset()
         cdef Limits small = limits_of(limits)
         cdef Buffer value
@@ -58,7 +58,7 @@ cdef class Zset(Held):
         return iter(self.entries())
 
     def entries(self):
-        """All, in order: score and member each."""
+        """All (score, member) pairs, in order."""
         return self.slice(0, zset_length(self.record))
 
     def slice(self, Py_ssize_t start, Py_ssize_t stop, *, bint reverse=False):
@@ -79,14 +79,14 @@ cdef class Zset(Held):
         return score if find_score(self.record, member, len(member), &score) else None
 
     cdef Key _key(self, uint64_t* entry):
-        """The set as a handler has it, whose record stands at `entry`."""
+        """Wraps the set in a `Key`, as handlers use it. `entry` serves as its table entry."""
         cdef Key key
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key
 
     def set(self, bytes member not None, double score, limits):
-        """Gives a member a score; whether it is new (1), had another one (2), or this (0)."""
+        """Sets a member's score. Returns 1 if the member is new, 2 if its score changed, and 0 otherwise."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         cdef Limits small = limits_of(limits)
@@ -95,7 +95,7 @@ cdef class Zset(Held):
         return outcome
 
     def remove(self, bytes member not None):
-        """False when it is not there."""
+        """Removes a member; False if it does not exist."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         is_there = remove_member(&key, member, len(member))

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group sorted-set on ranges: of ranks, of scores, of members.
+"""Sorted set commands on ranges: by rank, by score, or lexicographical.
 
-A range is worked out as a span of ranks, for returning, storing, counting and removing alike. Bounds of scores are read as C's
-strtod reads them, which is more lenient than for other numbers.
+Every range is converted to a span of ranks, whether it is returned, stored, counted or removed. Score bounds
+are parsed like C's strtod, which is more lenient than the parser for other numbers.
 
 Source: the pages of these commands; t_zset.c of Redis 7.2 for what counts as a bound.
 """
@@ -26,18 +26,18 @@ from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, OW, READONLY, RO, RW, UPDATE, WRITE, compiled
 
 
-cdef enum:  # by what to range
-    ANY = 0  # options may say
+cdef enum:  # kinds of ranges
+    ANY = 0  # the options decide
     BY_RANK = 1
     BY_SCORE = 2
     BY_LEX = 3
 
 
-cdef struct Range:  # what ZRANGE and its kin are asked for
+cdef struct Range:  # the parsed arguments of ZRANGE and related commands
     int by
     bint reverse
     int form  # of the reply: ALONE or WITH_SCORES
-    int64_t offset, count  # LIMIT; a negative count: no end
+    int64_t offset, count  # LIMIT; a negative count means unlimited
     int64_t first, last
     ScoreRange scores
     LexRange members
@@ -57,14 +57,14 @@ cdef bint _read_score(Request request, int word, double* score, bint* is_open) n
 
 
 cdef bint _read_scores(Request request, int low, int high, ScoreRange* scores) noexcept nogil:
-    """Two bounds of scores; one behind `(` is not in the range itself. False when the request is refused for them."""
+    """Parses two score bounds; `(` makes a bound exclusive. False if the request is refused."""
     return _read_score(request, low, &scores.low, &scores.low_open) and _read_score(
         request, high, &scores.high, &scores.high_open
     )
 
 
 cdef bint _read_members(Request request, int low, int high, LexRange* members) noexcept nogil:
-    """Two bounds of members: `[m`, `(m` for one that is not in the range itself, `-` and `+` for none."""
+    """Parses two lexicographical bounds: `[m` is inclusive, `(m` exclusive, `-` and `+` are unbounded."""
     cdef char first = request.words[low][0], last = request.words[high][0]
     cdef size_t first_size = request.sizes[low], last_size = request.sizes[high]
     cdef bint has_low = first_size and (first == c"[" or first == c"("), has_high = last_size and (last == c"[" or last == c"(")
@@ -85,8 +85,9 @@ cdef bint _read_members(Request request, int low, int high, LexRange* members) n
 
 
 cdef bint _read_options(Request request, int word, Range* wanted, bint stores) noexcept nogil:
-    """`[BYSCORE|BYLEX] [REV] [WITHSCORES] [LIMIT offset count]` from `word` on; only where `by` is ANY may they say by what to
-    range and in which direction.
+    """Parses `[BYSCORE|BYLEX] [REV] [WITHSCORES] [LIMIT offset count]` from `word` on.
+
+    BYSCORE, BYLEX and REV are accepted only if `wanted.by` is ANY.
     """
     cdef bint is_free = wanted.by == ANY
     wanted.form, wanted.offset, wanted.count = ALONE, 0, -1
@@ -115,7 +116,7 @@ cdef bint _read_options(Request request, int word, Range* wanted, bint stores) n
 
 
 cdef bint _read_range(Request request, int low, Range* wanted, bint stores) noexcept nogil:
-    """Two bounds and the options behind them; False when the request is refused for them."""
+    """Parses two bounds and the options after them; False if the request is refused."""
     cdef int high = low + 1
     if not _read_options(request, low + 2, wanted, stores):
         return False
@@ -129,7 +130,7 @@ cdef bint _read_range(Request request, int low, Range* wanted, bint stores) noex
 
 
 cdef Span _span(const char* record, const Range* wanted) noexcept nogil:
-    """The ranks of what is wanted."""
+    """The span of ranks that the range selects."""
     cdef Span found
     cdef int64_t width
     if wanted.by <= BY_RANK:
@@ -219,7 +220,7 @@ cdef int zrangestore(Request request) noexcept nogil:
 
 
 cdef bint _read_simple(Request request, int by, Range* wanted) noexcept nogil:
-    """The range of a command that has two bounds and no options."""
+    """Parses the range of a command that has two bounds and no options."""
     wanted.by, wanted.reverse, wanted.offset, wanted.count = by, False, 0, -1
     if by == BY_RANK:
         return request.integer(2, &wanted.first) and request.integer(3, &wanted.last)
@@ -284,7 +285,7 @@ cdef int zremrangebylex(Request request) noexcept nogil:
     return _remove(request, BY_LEX, b"zremrangebylex")
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_ZSETS = {"group": "sorted-set", "categories": ["sortedset"]}

@@ -14,9 +14,9 @@ from node.engine.ranking cimport Place, Ranking, entry_in, move_on
 from node.engine.records cimport key_bytes, key_of
 
 cdef enum:
-    SMALL_ZSET = PACKED | TYPE  # kind and type of a record that has a small one
+    SMALL_ZSET = PACKED | TYPE  # kind and type of a record that holds a small set
 
-    SAME = 0  # what became of a member that was given a score
+    SAME = 0  # results of `set_score`
     ADDED = 1
     CHANGED = 2
 
@@ -24,7 +24,7 @@ cdef enum:
     WIDTH_BYTES = 1
 
 
-cdef struct BigZset:  # a big one
+cdef struct BigZset:
     Value head
     Table table  # members to scores
     Ranking ranking
@@ -36,12 +36,12 @@ cdef struct Member:
     double score
 
 
-cdef struct Span:  # of ranks: from the first to before the second
+cdef struct Span:  # a range of ranks; `stop` is exclusive
     Py_ssize_t start, stop
 
 
-cdef struct Cursor:  # goes over members in order
-    const Ranking* ranking  # NULL: of a small set
+cdef struct Cursor:  # iterates over members in order
+    const Ranking* ranking  # NULL for a small set
     Place place
     const char* item
     const char* scores
@@ -51,7 +51,7 @@ cdef struct Cursor:  # goes over members in order
 
 cdef struct ScoreRange:
     double low, high
-    bint low_open, high_open  # whether that end is not in the range itself
+    bint low_open, high_open  # whether that bound is exclusive
 
 
 cdef struct LexRange:
@@ -92,12 +92,12 @@ cdef inline int score_width(const char* record) noexcept nogil:
 
 
 cdef inline char* scores_of(const char* record) noexcept nogil:
-    """Where the scores begin, which is where the members end."""
+    """The start of the scores, which is also the end of the members."""
     return value_of(record) + value_bytes(record) - WIDTH_BYTES - score_width(record) * <size_t> small_count(record)
 
 
 cdef inline double score_in(const char* scores, int width, size_t rank) noexcept nogil:
-    """One of many that have so many bytes each: integers while 2 or 4 are enough for all of them. They are not aligned."""
+    """Reads a score from an unaligned array: integers if `width` is 2 or 4, doubles if it is 8."""
     cdef double score
     cdef int16_t short_one
     cdef int32_t middle
@@ -112,7 +112,7 @@ cdef inline double score_in(const char* scores, int width, size_t rank) noexcept
 
 
 cdef inline int width_for(double score) noexcept nogil:
-    """How many bytes it needs."""
+    """The bytes needed to store a score."""
     if -0x8000 <= score <= 0x7FFF and score == <int16_t> score:
         return 2
     return 4 if -0x80000000ll <= score <= 0x7FFFFFFFll and score == <int32_t> score else 8
@@ -124,7 +124,7 @@ cdef inline void put_score(char* to, int width, double score) noexcept nogil:
         memcpy(to, &score, 8)
     else:
         number = <int32_t> score
-        memcpy(to, &number, width)  # the lowest bytes stand first
+        memcpy(to, &number, width)  # little-endian
 
 
 # Any set
@@ -135,7 +135,7 @@ cdef inline Py_ssize_t zset_length(const char* record) noexcept nogil:
 
 
 cdef inline int compare_members(const Member* one, const Member* other) noexcept nogil:
-    """Which comes first: negative, positive; 0 for the same member, whatever its scores."""
+    """Negative if `one` sorts first, positive if `other` does; 0 for equal names, whatever the scores."""
     cdef int order
     if one.size == other.size and memcmp(one.text, other.text, one.size) == 0:
         return 0
@@ -146,7 +146,7 @@ cdef inline int compare_members(const Member* one, const Member* other) noexcept
 
 
 cdef inline bint next_member(Cursor* cursor, Member* member) noexcept nogil:
-    """The member at the cursor, which moves on; False at the end."""
+    """Reads the next member and advances the cursor; False at the end."""
     if not cursor.left:
         return False
     cursor.left -= 1

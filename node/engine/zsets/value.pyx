@@ -1,17 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sorted sets: members with scores, in the order of (score, member).
+"""Sorted sets: members with scores, ordered by (score, member).
 
-A small one is in its record:
+A small set is inline in its record:
 
     count       4 bytes
-    members     one behind the other (items.pxd), in order
+    members     back to back (items.pxd), in order
     scores      in the same order, each as wide as the widest needs: integers of 2 or 4 bytes, or doubles
     width       1 byte
 
-A big one has a table that finds the score of a member, and a ranking for everything that has to do with order. It never becomes
-small again, as in Redis, whose limits hold here: OBJECT ENCODING answers listpack and skiplist.
+A big set has a table from member to score, and a ranking for everything that depends on order. As in Redis,
+it never becomes small again. Redis's limits apply, and OBJECT ENCODING reports listpack and skiplist.
 
-Ranges are spans of ranks. Scores are never NaN. -0 equals 0; a big set keeps it as it came, a small one has 0.
+Ranges are spans of ranks. Scores are never NaN. -0 equals 0; a big set keeps the sign, a small one stores 0.
 
 Source: the pages of the sorted set commands; t_zset.c of Redis 7.2 for when encodings change.
 """
@@ -47,7 +47,7 @@ cdef inline int _compare(const char* one, size_t size, const char* other, size_t
 
 
 cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
-    """Puts a cursor before the members from the rank `start` to before `stop`, all of which are there."""
+    """Opens a cursor over the ranks from `start` to before `stop`, all of which must exist."""
     cdef Py_ssize_t _
     cursor.left = max(stop - start, 0)
     cursor.ranking = NULL
@@ -65,7 +65,7 @@ cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t start, Py_s
 
 
 cdef bint find_score(const char* record, const char* text, size_t size, double* score) noexcept nogil:
-    """The score of a member; False when it is not there."""
+    """Looks up a member's score; False if the member does not exist."""
     cdef uint64_t* entry
     cdef size_t rank
     cdef const char* scores
@@ -83,7 +83,7 @@ cdef bint find_score(const char* record, const char* text, size_t size, double* 
 
 
 cdef Py_ssize_t find_rank(const char* record, const char* text, size_t size, double* score) noexcept nogil:
-    """The rank of a member, and its score; -1 when it is not there."""
+    """Returns a member's rank and sets `score`; -1 if the member does not exist."""
     cdef size_t rank
     if is_big(record):
         if not find_score(record, text, size, score):
@@ -96,7 +96,7 @@ cdef Py_ssize_t find_rank(const char* record, const char* text, size_t size, dou
 
 
 cdef void random_member(const char* record, Member* member, size_t rank) noexcept nogil:
-    """The member of a rank, which is there."""
+    """Reads the member at `rank`, which must exist. Despite the name, the caller chooses the rank."""
     cdef Cursor cursor
     open_cursor(&cursor, record, rank, rank + 1)
     next_member(&cursor, member)
@@ -106,9 +106,9 @@ cdef void random_member(const char* record, Member* member, size_t rank) noexcep
 
 
 cdef Span rank_span(const char* record, int64_t first, int64_t last, bint reverse) noexcept nogil:
-    """From the index `first` to the index `last`, both included, negative ones from the end.
+    """The span from index `first` to index `last`, both included. Negative indices count from the end.
 
-    With `reverse` indices count from the member with the greatest score.
+    With `reverse`, indices count from the member with the highest score.
     """
     cdef int64_t size = zset_length(record)
     cdef int64_t start = max(first + size, 0) if first < 0 else first
@@ -129,7 +129,7 @@ cdef Span score_span(const char* record, const ScoreRange* scores) noexcept nogi
 
 
 cdef Py_ssize_t _first_from(const char* record, double score, bint above) noexcept nogil:
-    """The rank of the first member with `score` or more; with `above`, more."""
+    """The rank of the first member whose score is at least `score`; with `above`, greater than `score`."""
     cdef Py_ssize_t low = 0, high, middle
     cdef const char* scores
     cdef double found
@@ -150,7 +150,7 @@ cdef Py_ssize_t _first_from(const char* record, double score, bint above) noexce
 
 
 cdef Span lex_span(const char* record, const LexRange* members) noexcept nogil:
-    """The members in a range of members; as in Redis, it makes sense where all scores are the same."""
+    """The members in a lexicographical range. As in Redis, this only makes sense if all scores are equal."""
     cdef Span found
     found.start = found.stop = 0
     if members.is_empty:
@@ -192,7 +192,7 @@ cdef Py_ssize_t _first_member_from(const char* record, const char* text, size_t 
 
 
 cdef void _widen(Key* key, int width) noexcept nogil:
-    """Gives each score so many bytes."""
+    """Widens all scores to `width` bytes."""
     cdef const char* old = key.record
     cdef size_t text_bytes = scores_of(old) - value_of(old), count = small_count(old), rank
     cdef char* wider = changed_record(old, SMALL_ZSET, NULL, text_bytes + width * count + WIDTH_BYTES)
@@ -206,7 +206,7 @@ cdef void _widen(Key* key, int width) noexcept nogil:
 
 
 cdef void _insert_small(Key* key, const char* text, size_t size, double score) noexcept nogil:
-    """Puts in a member that is not there."""
+    """Inserts a new member."""
     cdef size_t count, rank = 0, high, middle, place, score_place, whole, room = item_bytes(size)
     cdef const char* item
     cdef const char* found
@@ -220,7 +220,7 @@ cdef void _insert_small(Key* key, const char* text, size_t size, double score) n
         _widen(key, width_for(score))
     width, count, scores = score_width(key.record), small_count(key.record), scores_of(key.record)
     high = count
-    while rank < high:  # the first that has this score, or more
+    while rank < high:  # find the first member with at least this score
         middle = (rank + high) >> 1
         if score_in(scores, width, middle) < score:
             rank = middle + 1
@@ -252,7 +252,7 @@ cdef void _insert_small(Key* key, const char* text, size_t size, double score) n
 
 
 cdef void _remove_small(Key* key, size_t start, size_t stop) noexcept nogil:
-    """Removes the members of these ranks."""
+    """Removes the members with ranks from `start` to before `stop`."""
     cdef char* value = value_of(key.record)
     cdef char* scores = scores_of(key.record)
     cdef size_t width = score_width(key.record), whole = value_bytes(key.record), _, gone
@@ -278,7 +278,7 @@ cdef void _remove_small(Key* key, size_t start, size_t stop) noexcept nogil:
 
 
 cdef int set_score(Key* key, const Limits* limits, const char* text, size_t size, double score) noexcept nogil:
-    """Gives a member a score: ADDED when it is new, CHANGED, or SAME. The set becomes a big one beyond the limits."""
+    """Sets a member's score; returns ADDED, CHANGED or SAME. Makes the set big if it exceeds the limits."""
     cdef size_t rank
     if is_big(key.record):
         return _set_big(big_zset(key.record), text, size, score)
@@ -314,7 +314,7 @@ cdef int _set_big(BigZset* zset, const char* text, size_t size, double score) no
 
 
 cdef bint remove_member(Key* key, const char* text, size_t size) noexcept nogil:
-    """False when it is not there."""
+    """Removes a member; False if it does not exist."""
     cdef size_t rank
     cdef uint64_t hashed
     cdef uint64_t* entry
@@ -354,7 +354,7 @@ cdef void remove_span(Key* key, Span span) noexcept nogil:
 
 
 cdef void make_big(Key* key) noexcept nogil:
-    """Gives a small set a table."""
+    """Converts a small set to a big one."""
     cdef BigZset* zset = new_zset()
     cdef Cursor cursor
     cdef Member member
@@ -369,7 +369,7 @@ cdef void make_big(Key* key) noexcept nogil:
 
 
 cdef BigZset* new_zset() noexcept nogil:
-    """An empty big one, with one owner."""
+    """An empty big set with one owner."""
     cdef BigZset* zset = <BigZset*> allocate(sizeof(BigZset))
     zset.head.type, zset.head.owners = &zset_type, 1
     open_table(&zset.table)
@@ -379,7 +379,7 @@ cdef BigZset* new_zset() noexcept nogil:
 
 
 cdef void order_all(BigZset* zset) noexcept nogil:
-    """Ranks what has been put into the table alone."""
+    """Builds the ranking for members that were inserted only into the table."""
     cdef Entry* entries = <Entry*> allocate(max(zset.table.count, 1) * sizeof(Entry))
     cdef size_t bucket = 0, place = 0
     cdef Py_ssize_t count = 0
@@ -394,7 +394,7 @@ cdef void order_all(BigZset* zset) noexcept nogil:
 
 
 cdef int finish_zset(BigZset* zset, const Limits* limits, Buffer* to) noexcept nogil:
-    """Appends a new set in its most compact form, as it is to stand in a record, and returns the kind of that. The big one is its."""
+    """Appends a new set's most compact record value to `to` and returns its kind. Takes over `zset`."""
     if not _is_small_enough(&zset.table, limits):
         append(to, &zset, sizeof(zset))
         return VALUE
@@ -405,7 +405,7 @@ cdef int finish_zset(BigZset* zset, const Limits* limits, Buffer* to) noexcept n
 
 
 cdef bint _is_small_enough(const Table* table, const Limits* limits) noexcept nogil:
-    """Whether a set with the members of this table is to be a small one."""
+    """Whether the members of this table fit the limits of a small set."""
     cdef size_t bucket = 0, place = 0
     cdef const char* record
     if table.count > limits.zset_entries:
@@ -419,7 +419,7 @@ cdef bint _is_small_enough(const Table* table, const Limits* limits) noexcept no
 
 
 cdef size_t write_small(char* to, const Member* members, size_t count) noexcept nogil:
-    """Writes what a small set has in its record, of members in order, and returns how much that is; with NULL only this."""
+    """Encodes sorted members as a small set and returns its size. If `to` is NULL, only computes the size."""
     cdef size_t total = COUNT_BYTES + WIDTH_BYTES, rank
     cdef uint32_t short_count = <uint32_t> count
     cdef int width = 2
@@ -441,7 +441,7 @@ cdef size_t write_small(char* to, const Member* members, size_t count) noexcept 
 
 
 cdef size_t _pack(const BigZset* zset, char* to) noexcept nogil:
-    """The same of a big set's members."""
+    """`write_small` for the members of a big set."""
     cdef size_t count = zset.ranking.count, rank, size
     cdef Member* members = <Member*> allocate(max(count, 1) * sizeof(Member))
     cdef Place place
