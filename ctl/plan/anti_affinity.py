@@ -1,11 +1,10 @@
-"""Which nodes become primaries and which node replicates which, so that one host's loss costs little.
+"""Chooses primaries and assigns replicas so that losing one host does little harm.
 
-Two wishes, in this order: a primary and its replica stand on different hosts (else the host takes the shard
-with it), and the replicas of one primary stand on different hosts from each other. Hosts are dealt like
-cards: primaries are taken from the hosts in turn, so no host has more of them than it must; the rest is
-assigned to the primaries in turn and then improved by swapping two replicas while a swap makes the whole
-better. The cost that swaps reduce is small and whole-numbered, so this ends; and it is deterministic, so a
-plan shown is the plan run.
+There are two goals, in this order: a primary and its replica are on different hosts (otherwise the shard goes
+down with the host), and the replicas of one primary are on different hosts from each other. Primaries are
+taken from the hosts round-robin, so no host has more than necessary. The other nodes are assigned to the
+primaries round-robin. Pairs of replicas are then swapped as long as a swap lowers the total cost. The cost is
+a small integer, so this terminates. It is also deterministic, so the plan shown is the plan that runs.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ Node = TypeVar("Node")
 
 
 def deal(nodes: Sequence[Node], hosts: Sequence[str]) -> list[Node]:
-    """`nodes` in an order that takes one from each host in turn, the fullest host first."""
+    """`nodes` ordered round-robin by host, starting with the host that has the most."""
     by_host: dict[str, list[Node]] = {}
     for node, host in zip(nodes, hosts, strict=True):
         by_host.setdefault(host, []).append(node)
@@ -30,7 +29,7 @@ def deal(nodes: Sequence[Node], hosts: Sequence[str]) -> list[Node]:
 
 
 def assign_replicas(primary_hosts: Sequence[str], replica_hosts: Sequence[str]) -> list[int]:
-    """For each replica the index of its primary. Every primary gets as many as any other, or one less."""
+    """The index of each replica's primary. The primaries' replica counts differ by at most one."""
     count = len(primary_hosts)
     assigned = [index % count for index in range(len(replica_hosts))]
     improved = True
@@ -46,7 +45,7 @@ def assign_replicas(primary_hosts: Sequence[str], replica_hosts: Sequence[str]) 
 def _swap_gains(
     primary_hosts: Sequence[str], replica_hosts: Sequence[str], assigned: Sequence[int], a: int, b: int
 ) -> bool:
-    """Whether the two shards concerned cost less when replicas `a` and `b` change places."""
+    """Whether swapping replicas `a` and `b` lowers the cost of their two shards."""
     if assigned[a] == assigned[b] or replica_hosts[a] == replica_hosts[b]:
         return False
     before = after = 0

@@ -1,10 +1,10 @@
-"""A backup as data: which node gives which shard, the manifest, and whether the map stood still meanwhile.
+"""A backup as data: the source node of each shard, the manifest, and whether the slot map changed meanwhile.
 
-A backup is a directory with an RDB file a shard and `manifest.json`, which says of each file whose slots it
-holds, where in the replication stream it was cut, and size and checksum. The files are cut at nearly the same
-moment, not at the same one: Redis has no point in time that shards share. What must not happen in between is
-that a slot changes hands, since its keys would be in two files or in none; so owners are compared before and
-after, with their epochs: a slot that went away and came back has raised one.
+A backup is a directory with one RDB file per shard and `manifest.json`. The manifest records each file's
+slots and their owner, replication offset, size and checksum. The snapshots are taken at nearly the same
+moment, but not exactly: Redis has no point in time that all shards share. No slot may change owner in
+between, or its keys would be in two files or in none. So owners and their epochs are compared before and
+after; a slot that moved away and back has raised an epoch.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from gossip.slots import SLOT_COUNT, SlotSet
 
 FORMAT = 1
 MANIFEST = "manifest.json"
-# Directives that say how data is kept; the rest belongs to hosts, not to data.
+# Directives that control how data is stored; the others concern the host, not the data.
 KEPT_SETTINGS = (
     "maxmemory", "maxmemory-policy", "appendonly", "appendfsync", "save", "notify-keyspace-events",
     "hash-max-listpack-entries", "hash-max-listpack-value", "list-max-listpack-size", "list-compress-depth",
@@ -36,12 +36,12 @@ NAME_A_BACKUP = "Give the directory that `ctl cluster backup` made."
 
 
 class BackupError(CtlError):
-    """A backup is damaged, or is none."""
+    """A backup is damaged, or is not a backup at all."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shard:
-    """One file. `offset` is where in the replication stream it was cut; `source` gave it, for `primary`."""
+    """One file: the shard of `primary`, read from node `source` at replication offset `offset`."""
 
     file: str
     primary: str
@@ -70,12 +70,12 @@ class Shard:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """`cluster` tells clusters apart: a digest of the ids of its primaries. Times are Unix milliseconds.
-    `users` are digests of the rules of ACL users, by name: a backup has no users, but says whom it lacks.
-    `nodes` are the ids of all members; `number` counts the backups of a folder that gets one after the other,
-    and is 0 elsewhere.
+    """`cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
+    `users` has a digest of each ACL user's rules, by name: a backup contains no users, but lists them.
+    `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
+    of one.
 
-    Older versions pass over fields that they do not know, here but not in a shard.
+    Older versions ignore unknown fields in the manifest, but not in a `Shard`.
     """
 
     made_at: str
@@ -102,7 +102,7 @@ class Manifest:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """`giver` gives the snapshot of the shard of `primary`."""
+    """`giver` is the node that provides the snapshot of `primary`'s shard."""
 
     primary: Member
     giver: Member
@@ -115,7 +115,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """Progress: what has come or gone; `size_total` is None where nobody knows."""
+    """The progress of a transfer in either direction; `size_total` is None if unknown."""
 
     title: str
     size_bytes: int
@@ -126,7 +126,7 @@ class Transfer:
 
 @dataclass
 class Tally:
-    """What was counted in one file while it came."""
+    """The counts collected for one file while it is received."""
 
     keys: int = 0
     expiring: int = 0
@@ -136,9 +136,9 @@ class Tally:
 
 
 def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[Source, ...]:
-    """Who gives the snapshot of each shard: its primary, or its most advanced replica whose link is up.
+    """Picks each shard's source: its primary, or with `replicas` its most advanced replica whose link is up.
 
-    Raises PlanError where slots are open or without an owner, or a shard has nobody to ask.
+    Raises PlanError if slots are open or have no owner, or if a shard has no usable source.
     """
     if snapshot.uncovered:
         raise PlanError(
@@ -170,7 +170,7 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[Source
 
 
 def opened(snapshot: ClusterSnapshot) -> str | None:
-    """The first slot that a node says is being moved, in a sentence."""
+    """A message about the first slot that a node reports as being moved; None if there is none."""
     for view in snapshot.views:
         for slot in (*view.myself.migrating, *view.myself.importing):
             return f"slot {slot} is being moved, says {view.address}"
@@ -178,7 +178,7 @@ def opened(snapshot: ClusterSnapshot) -> str | None:
 
 
 def changed(before: ClusterSnapshot, after: ClusterSnapshot) -> str | None:
-    """What is not any more as it was with slots and owners, a phrase; None when nothing."""
+    """A phrase that says what changed in slots or owners; None if nothing did."""
     if (moving := opened(after)) is not None:
         return moving
     earlier = {m.node_id: m for m in before.primaries if m.line.slots}
@@ -196,19 +196,19 @@ def changed(before: ClusterSnapshot, after: ClusterSnapshot) -> str | None:
 
 
 def cluster_of(snapshot: ClusterSnapshot) -> str:
-    """A name for the cluster: a digest of the ids of those that own slots."""
+    """An identifier for the cluster: a digest of the ids of the primaries that own slots."""
     ids = sorted(member.node_id for member in snapshot.primaries if member.line.slots)
     return hashlib.sha256("".join(ids).encode()).hexdigest()[:16]
 
 
 def slots_of(text: str) -> SlotSet:
-    """Of `0-5460,6000`. Raises ValueError."""
+    """Parses `0-5460,6000`. Raises ValueError."""
     pairs = (word.partition("-") for word in text.split(",") if word)
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
 def slot_table(slots: SlotSet) -> bytes:
-    """A byte a slot, 1 for those in `slots`."""
+    """One byte per slot: 1 for the slots in `slots`."""
     table = bytearray(SLOT_COUNT)
     for first, last in slots.ranges():
         table[first : last + 1] = b"\1" * (last + 1 - first)
@@ -223,7 +223,7 @@ def slots_text(slots: SlotSet) -> str:
 
 
 def to_json(manifest: Manifest) -> dict[str, Any]:
-    """`checksum` is of all the rest."""
+    """`checksum` covers all other fields."""
     document: dict[str, Any] = {
         "format": manifest.format,
         "kind": "shoal-backup",
@@ -237,7 +237,7 @@ def to_json(manifest: Manifest) -> dict[str, Any]:
 
 
 def from_json(text: str) -> Manifest:
-    """Raises BackupError for what is not a manifest, was changed, or is of a newer format."""
+    """Raises BackupError if the text is not a manifest, was modified, or has a newer format."""
     try:
         document = json.loads(text)
         if document["kind"] != "shoal-backup":

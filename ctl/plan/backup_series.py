@@ -1,16 +1,16 @@
-"""A folder that gets one backup after the other: which belong together, and which are kept.
+"""A folder with a series of backups: which ones belong together, and which are kept.
 
-    2026-07-01T030000Z/manifest.json    what was taken: written once
-    2026-07-01T030000Z/record.json      what became of it since: Record
+    2026-07-01T030000Z/manifest.json    what was backed up; written once
+    2026-07-01T030000Z/record.json      what has happened to the backup since: Record
 
-Order is by the manifests' numbers, each one more than the greatest before, and never by time: a clock may
-jump. A backup without a number was made by hand and is nobody's to remove. Nor is one of another cluster.
-Nodes of a cluster come and go, so the latest backup has to share half of its nodes with the cluster, the one
+Backups are ordered by manifest number (the highest so far plus one), never by time, since a clock may jump. A
+backup without a number was made by hand and is never removed; neither is a backup of another cluster. A
+cluster's nodes change over time, so the latest backup must share half of its nodes with the cluster, the one
 before it with the latest, and so on.
 
-Nothing is removed unless a new backup was taken, and tried where that was asked for. So the latest good one
-is never among those that go. Which stay follows the rules of restic: of each of the last N days (weeks,
-months; all in UTC) that have any, the latest.
+Nothing is removed until a new backup has been taken, and tested if a test was requested. So the latest good
+backup is never removed. Retention follows restic's rules: keep the latest backup of each of the last N days
+(weeks, months; all in UTC) that have any.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ DAY_S = 86_400.0
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """`stored`: a command has put the files into a store, and in the end they are not here any more.
-    `tested_at`: when it was restored as a test; `failure` says what went wrong, empty where all was there.
+    """`stored`: a command has copied the files to a store, so the local files are eventually removed.
+    `tested_at`: the time of the test restore. `failure` says what went wrong; empty if nothing did.
     """
 
     stored: bool = False
@@ -42,7 +42,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """A whole backup of a folder."""
+    """A complete backup in a folder."""
 
     name: str
     manifest: Manifest
@@ -51,8 +51,8 @@ class Taken:
 
 @dataclass(frozen=True, slots=True)
 class Keep:
-    """How many backups stay: the last ones, and one for each of the last days, weeks and months. All zero:
-    every backup stays.
+    """How many backups to keep: the last ones, and one for each of the last days, weeks and months. If all
+    are zero, every backup is kept.
     """
 
     last: int = 0
@@ -66,7 +66,7 @@ class Keep:
 
 @dataclass
 class Added:
-    """What a run has done. `kept` backups of the cluster are there now, `removed` are gone."""
+    """The result of one run. `kept` counts the cluster's remaining backups; `removed` names deleted ones."""
 
     name: str
     manifest: Manifest
@@ -77,7 +77,7 @@ class Added:
 
 
 def name_at(started_ms: int, there: Iterable[str]) -> str:
-    """`2026-07-01T030000Z`; with `-2` and so on behind it where that is there already."""
+    """`2026-07-01T030000Z`, with the suffix `-2`, `-3` and so on if that name is taken."""
     name = datetime.fromtimestamp(started_ms / 1000, UTC).strftime("%Y-%m-%dT%H%M%SZ")
     taken, number = set(there), 1
     while (numbered := name if number == 1 else f"{name}-{number}") in taken:
@@ -90,7 +90,7 @@ def next_number(backups: Iterable[Taken]) -> int:
 
 
 def series_of(backups: Iterable[Taken], nodes: Iterable[str]) -> list[Taken]:
-    """The backups that were made for the cluster of these nodes, one after the other; the latest first."""
+    """The series of backups that belongs to the cluster of these nodes, latest first."""
     series: list[Taken] = []
     known = set(nodes)
     for each in sorted(backups, key=lambda taken: taken.manifest.number, reverse=True):
@@ -102,8 +102,8 @@ def series_of(backups: Iterable[Taken], nodes: Iterable[str]) -> list[Taken]:
 
 
 def outdated(series: Sequence[Taken], keep: Keep) -> list[Taken]:
-    """Those that may go, the oldest first. `series` has the latest first, which always stays; so does the
-    latest of those whose test has passed. One whose test has failed takes nobody's place.
+    """The backups that may be removed, oldest first; `series` is latest first. The latest backup and the
+    latest that passed its test are always kept. A backup that failed its test does not count towards `keep`.
     """
     if not keep:
         return []
@@ -116,7 +116,7 @@ def outdated(series: Sequence[Taken], keep: Keep) -> list[Taken]:
 
 
 def latest_good(backups: Iterable[Taken]) -> Taken | None:
-    """What a restore from the folder takes: the latest whose test has not failed."""
+    """The backup that a restore from the folder uses: the latest whose test has not failed."""
     good = (each for each in backups if not each.record.failure)
     return max(good, key=lambda each: (each.manifest.number, each.manifest.started_ms), default=None)
 

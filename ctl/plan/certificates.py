@@ -1,13 +1,13 @@
-"""New certificates, and a new authority, while clients go on.
+"""Rotates certificates, and optionally the certificate authority, without interrupting clients.
 
-    both authorities are trusted by all nodes
-    pause: clients have to trust the new one, too, before they are shown its certificates
-    the nodes have the new certificates
-    pause: clients that show certificates need new ones before the old authority goes
-    the new authority alone is trusted
+    all nodes trust both authorities
+    pause: clients must trust the new authority too, before they see its certificates
+    the nodes get the new certificates
+    pause: clients that present certificates need new ones before the old authority is dropped
+    the nodes trust only the new authority
 
-Where the authority stays, the certificates change at once. Connections that exist keep what they began with.
-Paths are those that the nodes see.
+If the authority stays the same, the certificates change in one step. Existing connections keep the
+certificates they started with. Paths are as the nodes see them.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ OWN_PAIR = ("tls-client-cert-file", "tls-client-key-file")
 DIRECTIVES = (AUTHORITY, "tls-ca-cert-dir", *PAIR, *OWN_PAIR, "tls-auth-clients")
 
 Settings = Mapping[str, Mapping[str, str]]
-"""By the id of the node."""
+"""Directives and their values, by node id."""
 
 
 def plan_certificates(
@@ -38,8 +38,8 @@ def plan_certificates(
     both: str,
     program: str,
 ) -> tuple[Step, ...]:
-    """`pair` is a certificate and its key; `both` a file with the old authority and the new one. `program` is
-    what the verbs for these nodes begin with. Raises PlanError.
+    """`pair` is a certificate and its key. `both` is a file with the old and the new authority. `program` is
+    the command prefix for hints. Raises PlanError.
     """
     _refuse_fixed(snapshot, current)
     if plain := [m.name for m in snapshot.members if not current.get(m.node_id, {}).get(PAIR[0], "?")]:
@@ -74,7 +74,7 @@ def plan_certificates(
 
 
 def _refuse_fixed(snapshot: ClusterSnapshot, current: Settings) -> None:
-    """Sentinels of Redis and Valkey do not show their TLS directives, and take no new ones."""
+    """Rejects Redis and Valkey sentinels, which neither report their TLS directives nor accept new ones."""
     sentinels = [m for m in snapshot.members if m.reachable and is_among(m, (SENTINELS,))]
     if fixed := [member.name for member in sentinels if PAIR[0] not in current[member.node_id]]:
         raise PlanError(

@@ -1,12 +1,12 @@
-"""A change of a cluster that is there: steps that can be shown, written to a file, run, resumed and undone.
+"""A change to an existing cluster: steps that can be shown, written to a file, run, resumed and undone.
 
-A `Change` knows nodes by their ids, since addresses change and roles do; and it carries the `Roster` that it
-was planned for, so that whoever runs it later can see whether the cluster is still that one. Steps are done
-in order. Each is idempotent: what it is to bring about is looked up in the cluster first, so a step that was
-cut off anywhere is finished by doing it again, and undone by `undo_of`, which is a step as well.
+A `Change` refers to nodes by id, since addresses and roles change. It carries the `Roster` it was planned
+for, so that a later run can check that the cluster is still the same. Steps run in order, and each is
+idempotent: it first checks whether the cluster already has the desired state. An interrupted step is
+therefore finished by running it again, and undone by running the step that `undo_of` returns.
 
-The order of steps is part of the plan: a node is introduced before it gets slots, and forgotten only when it
-has none.
+The order of steps is part of the plan: a node joins before it gets slots, and is forgotten only once it has
+none.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from gossip.slots import SlotSet
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """`slots` of `source` to `target`, with their keys. `keys` and `size_bytes` are estimates or None."""
+    """Moves `slots` and their keys from `source` to `target`. `keys` and `size_bytes`: estimates, or None."""
 
     kind: ClassVar[str] = "move"
     source: str
@@ -36,15 +36,15 @@ class Move:
 
     @property
     def key_bytes(self) -> float:
-        """The mean size of a key; 0 where it is not known."""
+        """The mean size of a key; 0 if unknown."""
         return (self.size_bytes or 0) / (self.keys or 1)
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """A process of the local cluster that ctl starts, listening at `address`; it is made where it is not.
+    """Starts the local cluster's node at `address`, creating the node if it does not exist.
 
-    It gets the settings and the ACL users of the others, but for `without`.
+    The node gets the other nodes' settings and ACL users, except the users in `without`.
     """
 
     kind: ClassVar[str] = "start"
@@ -54,7 +54,7 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """The process of the local cluster at `address` ends; with `remove` its files and record go as well."""
+    """Stops the local cluster's node at `address`. With `remove`, also deletes its files and record."""
 
     kind: ClassVar[str] = "stop"
     address: Address
@@ -63,7 +63,7 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Equip:
-    """The node at `address` has the ACL `users` of the others. `added` are those it did not have at all."""
+    """Gives the node at `address` the other nodes' ACL `users`. `added` are those that it lacked entirely."""
 
     kind: ClassVar[str] = "equip"
     address: Address
@@ -73,7 +73,7 @@ class Equip:
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """The node at `address` becomes a member. `node` is its id, empty where it does not run yet."""
+    """The node at `address` becomes a member. `node` is its id; empty if it is not running yet."""
 
     kind: ClassVar[str] = "join"
     node: str
@@ -82,7 +82,7 @@ class Join:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """Everybody forgets `node`, and it forgets everybody (a soft reset) where it answers."""
+    """All members forget `node`. If `node` is reachable, it forgets them too (a soft reset)."""
 
     kind: ClassVar[str] = "leave"
     node: str
@@ -91,9 +91,9 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class Attach:
-    """`node` (or the one at `address`, where its id was not known yet) becomes a replica of `primary`.
+    """Makes `node` a replica of `primary`. If its id was not known yet, `address` identifies the node.
 
-    `former` is whose replica it was, None for a primary without slots.
+    `former` is its previous primary; None if it was a primary without slots.
     """
 
     kind: ClassVar[str] = "attach"
@@ -105,9 +105,9 @@ class Attach:
 
 @dataclass(frozen=True, slots=True)
 class Configure:
-    """Directives have these `values` on all nodes of `before`, which says by node id what each had.
+    """Sets directives to `values` on all nodes in `before`, which holds the previous values by node id.
 
-    `rewrite`: CONFIG REWRITE after it.
+    With `rewrite`, CONFIG REWRITE follows.
     """
 
     kind: ClassVar[str] = "configure"
@@ -118,7 +118,7 @@ class Configure:
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """The operator has something `to_do` now that `reached` is so; `resume` goes on behind it."""
+    """Stops for the operator: `reached` describes the state, `to_do` their task. `resume` continues after."""
 
     kind: ClassVar[str] = "pause"
     reached: str
@@ -127,8 +127,8 @@ class Pause:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """`server`, a command, is started beside the cluster with the settings of `nodes` and the data of their
-    shards. `name` is its name and version, empty where it did not say.
+    """Starts the command `server` beside the cluster as a test, with the settings of `nodes` and the data of
+    their shards. `name` is the server's name and version; empty if it reported none.
     """
 
     kind: ClassVar[str] = "trial"
@@ -139,10 +139,10 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """`node` runs `server` in the place of `former`, commands that ctl starts; or else a shell has run
-    `command`, which restarts it.
+    """Restarts `node`. Either ctl starts the command `server` instead of `former`, or the shell command
+    `command` does the restart.
 
-    `before` and `after` are names and versions of servers, as `redis 7.0.15`. An empty `after` is not known.
+    `before` and `after` are server names and versions, such as `redis 7.0.15`. `after` is empty if unknown.
     """
 
     kind: ClassVar[str] = "restart"
@@ -175,7 +175,7 @@ Step: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """A member as a plan remembers it. `primary` is None for a primary."""
+    """A member as recorded in a plan. `primary` is None for a primary."""
 
     node: str
     address: str
@@ -185,7 +185,7 @@ class Seat:
 
 @dataclass(frozen=True)
 class Roster:
-    """Who is what: roles and slots of all members. Addresses are for sentences, they may change."""
+    """The roles and slots of all members. Addresses may change, so they are only used in messages."""
 
     seats: tuple[Seat, ...]
 
@@ -196,12 +196,12 @@ class Roster:
 
     @property
     def fingerprint(self) -> str:
-        """The same for the same members in the same roles with the same slots."""
+        """A hash of the members' ids, roles and slots."""
         words = [f"{seat.node} {seat.primary or '-'} {seat.slots}" for seat in self.seats]
         return hashlib.sha256("\n".join(words).encode()).hexdigest()
 
     def name(self, node: str) -> str:
-        """The address of a node, for sentences."""
+        """A node's address, for messages."""
         seat = self.seat(node)
         return seat.address if seat else node[:8]
 
@@ -209,21 +209,21 @@ class Roster:
         return next((seat for seat in self.seats if seat.node == node), None)
 
     def primary_of(self, node: str) -> str:
-        """The id of its primary, or its own."""
+        """The id of the node's primary, or its own id if it has none."""
         seat = self.seat(node)
         return (seat.primary or seat.node) if seat else node
 
     def shard_of(self, node: str) -> frozenset[str]:
-        """The ids of the node, its primary and the replicas of that."""
+        """The ids of the node, its primary, and that primary's replicas."""
         head = self.primary_of(node)
         return frozenset(each.node for each in self.seats if head in (each.node, each.primary)) | {node}
 
     def knows(self, snapshot: ClusterSnapshot) -> bool:
-        """Whether any member of this roster is one of the cluster: whether it is that cluster at all."""
+        """Whether `snapshot` is of the same cluster: at least one member of this roster is in it."""
         return not snapshot.identities.isdisjoint(seat.node for seat in self.seats)
 
     def difference(self, other: Roster) -> str | None:
-        """The first thing that is otherwise in `other`, a phrase; None when nothing is."""
+        """A phrase for the first difference in `other`; None if there is none."""
         now = {seat.node: seat for seat in other.seats}
         for seat in self.seats:
             found = now.pop(seat.node, None)
@@ -242,7 +242,7 @@ class Roster:
 
 @dataclass(frozen=True)
 class Change:
-    """What `ctl cluster <verb>` is about to do. `risks` say what may go wrong or be felt, in sentences."""
+    """What `ctl cluster <verb>` is about to do. `risks` are sentences on possible harm and side effects."""
 
     verb: str
     title: str
@@ -259,7 +259,7 @@ class Change:
         return tuple(step for step in self.steps if isinstance(step, Restart))
 
     def waits_at(self, numbers: Iterable[int]) -> bool:
-        """Whether one of these steps waits for clients, for hours perhaps."""
+        """Whether any of these steps waits for clients, which may take hours."""
         return any(isinstance(self.steps[number], AwaitLogins | Pause) for number in numbers)
 
     @property
@@ -268,7 +268,7 @@ class Change:
 
     @property
     def keys(self) -> int | None:
-        """None when it is not known of some move."""
+        """The number of keys to move; None if it is unknown for any move."""
         return _sum([move.keys for move in self.moves])
 
     @property
@@ -286,9 +286,9 @@ def _sum(numbers: list[int | None]) -> int | None:
 
 
 def undo_of(step: Step) -> Step | None:
-    """The step that brings back what was before; None where undoing what follows or precedes it is enough.
+    """The step that reverses `step`; None if undoing the steps around it is enough.
 
-    Raises PlanError for what cannot be undone: a node that has been forgotten, a process that was ended.
+    Raises PlanError if it cannot be undone, as after a node was forgotten or a process stopped.
     """
     match step:
         case Move():
@@ -298,7 +298,7 @@ def undo_of(step: Step) -> Step | None:
         case Join():
             return Leave(step.node, step.address)
         case Attach():
-            # A node that was not a replica before has just joined, and leaves again.
+            # A node that was not a replica before has just joined, and undoing the join removes it.
             former = step.former
             return Attach(step.node, step.address, former, step.primary) if former else None
         case Configure() | Equip() | AddPassword() | DropPasswords():
@@ -320,7 +320,7 @@ def undo_of(step: Step) -> Step | None:
 
 
 def is_lasting(step: Step) -> bool:
-    """Whether it leaves something that can be undone, or must be gone on with."""
+    """Whether the step has a lasting effect: one that can be undone, or that forces the change to finish."""
     try:
         return undo_of(step) is not None
     except PlanError:
@@ -328,7 +328,7 @@ def is_lasting(step: Step) -> bool:
 
 
 def check_current(change: Change, snapshot: ClusterSnapshot) -> None:
-    """Raises PlanError when the cluster is not the one, or not any more as, the plan was made for."""
+    """Raises PlanError if the plan was made for another cluster, or the cluster has changed since."""
     if not change.roster.knows(snapshot):
         raise PlanError(
             "this plan was made for another cluster: none of its nodes is a member of this one",

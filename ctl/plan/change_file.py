@@ -1,6 +1,6 @@
-"""A plan as a file: JSON with a format, a checksum, and all that is needed to run it later or elsewhere.
+"""A plan as a file: JSON with a format number, a checksum, and everything needed to run it later, anywhere.
 
-It is read back only whole and unchanged: what was reviewed is what runs.
+Only a complete, unmodified file is accepted, so the plan that runs is the plan that was reviewed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Json: TypeAlias = "str | int | float | bool | list[Json] | Mapping[str, Json] | 
 
 
 def to_json(change: Change) -> dict[str, Json]:
-    """The document of a plan. `checksum` is of all the rest."""
+    """The plan as a JSON document. `checksum` covers all other fields."""
     document: dict[str, Json] = {
         "format": FORMAT,
         "verb": change.verb,
@@ -82,7 +82,7 @@ def step_to_json(step: Step) -> dict[str, Json]:
 
 
 def parse(text: str) -> Change:
-    """The plan of a file that `--out` wrote. Raises PlanError for what is damaged, or of another version."""
+    """Parses a file written by `--out`. Raises PlanError if it is damaged or has another format version."""
     try:
         document = json.loads(text)
     except ValueError as error:
@@ -91,7 +91,7 @@ def parse(text: str) -> Change:
 
 
 def change_of(document: object) -> Change:
-    """The plan that `to_json` made a document of. Raises PlanError as `parse` does."""
+    """The inverse of `to_json`. Raises PlanError as `parse` does."""
     if not isinstance(document, dict) or "format" not in document:
         raise damaged("it is not a plan of ctl")
     if document["format"] != FORMAT:
@@ -127,7 +127,7 @@ def _address(text: str | None) -> Address | None:
 
 
 def parse_step(document: Mapping[str, object]) -> Step:
-    """Raises KeyError, TypeError or ValueError for what is none."""
+    """Raises KeyError, TypeError or ValueError if `document` is not a valid step."""
     fields = {name: tuple(value) if isinstance(value, list) else value for name, value in document.items()}
     kind = fields.pop("kind")
     others: tuple[type[Step], ...] = (Settle, Bump, Introduce, AddPassword, AwaitLogins, DropPasswords)

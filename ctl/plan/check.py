@@ -1,12 +1,12 @@
 """What is wrong with a cluster: a list of findings from one inspection.
 
-Three severities. An `error` means that data cannot be reached or that the nodes do not agree what the cluster
-is; a `warning`, that the next failure would do so, or that something has begun and not ended; an `info`, that
-a choice was made which a reader should know. Errors and warnings are problems, infos are not: a laptop's
-cluster stands on one host on purpose.
+There are three severities. An `error` means that data is unreachable or that the nodes disagree about the
+cluster. A `warning` means that the next failure would cause an error, or that an operation is unfinished. An
+`info` points out a choice that the reader should know about. Errors and warnings are problems, infos are not:
+a cluster on a laptop runs on one host on purpose.
 
-Each function of `ctl.plan.findings` looks for one thing and yields its findings; CHECKS is their order,
-gravest first.
+Each function in `ctl.plan.findings` looks for one thing and yields its findings. CHECKS lists them, most
+serious first.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ __all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "
 
 Condition: TypeAlias = Literal["ok", "warning", "error", "fail"]
 PASSING = ("disputed-slots", "foreign-keys", "map-disagreement", "open-slots", "slot-migration")
-"""What comes and goes while slots move."""
+"""Findings that are transient while slots move."""
 
 CHECKS: tuple[Check, ...] = (
     copies.copies,
@@ -57,9 +57,9 @@ CHECKS: tuple[Check, ...] = (
 
 
 def check(looked: Inspection | ClusterSnapshot) -> list[Finding]:
-    """All findings, gravest first; a snapshot alone is checked for what it tells.
+    """All findings, most serious first. A bare snapshot is checked as far as its data allows.
 
-    Copies of another cluster's nodes do not make a cluster, so nothing else is asked of them.
+    If all nodes are copies of another cluster's nodes, they do not form a cluster, so only that is reported.
     """
     inspection = looked if isinstance(looked, Inspection) else Inspection(looked)
     are_copies = all(view.copy_of for view in inspection.snapshot.views)
@@ -70,8 +70,8 @@ def check(looked: Inspection | ClusterSnapshot) -> list[Finding]:
 
 
 def condition(snapshot: ClusterSnapshot, known: Sequence[Finding] = ()) -> Condition:
-    """The one word for a cluster, by the gravest finding of a look at it and of what else is `known`; `fail`
-    where a node refuses commands.
+    """The cluster's condition in one word: `fail` if a node refuses commands, otherwise the highest severity
+    among the snapshot's findings and the `known` ones.
     """
     if not all(view.state_ok for view in snapshot.views):
         return "fail"

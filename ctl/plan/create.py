@@ -1,17 +1,16 @@
-"""The plan that makes one cluster of nodes that know nothing yet.
+"""The plan that forms a cluster from empty nodes.
 
-The order is what makes it quick and safe. Distinct epochs first, since a node accepts SET-CONFIG-EPOCH only
-while it knows no other, and without it the primaries would settle their collisions one gossip round at a
-time. Slots next, so that the first gossip already carries the whole map. Then everybody meets everybody: with
-one introduction each, a node would hear of the others only by gossip, a second or two later. REPLICATE is
-sent at once and again while the answer is that the primary is unknown. Nothing counts as done before every
-node says ok and gives the same map.
+The order of steps makes it quick and safe. Distinct config epochs come first: a node accepts SET-CONFIG-EPOCH
+only while it knows no other node, and without it the primaries would resolve their collisions one gossip
+round at a time. Slots come next, so that the first gossip already carries the whole map. Then every node
+meets every other; with a single MEET each, a node would learn of the rest only by gossip, a second or two
+later. REPLICATE is sent at once, and retried while the reply says that the primary is unknown. The plan is
+done only when every node reports ok and the same map.
 
-A node tells its slots and role in the header of its own messages and nowhere else, the messages of a
-handshake are not read for them, and after it a redis-server sends one ping a second to a node of its choice:
-left alone, six nodes need up to eight seconds until each has heard each. A MEET between nodes that know each
-other is read like a ping and sent at once, so a second round of introductions makes that a fraction of a
-second.
+A node announces its slots and role only in the headers of its own messages, and they are ignored during a
+handshake. After the handshake, redis-server pings one node of its choice per second, so six nodes need up to
+eight seconds until each has heard from all others. A MEET between nodes that already know each other is sent
+at once and handled like a ping, so a second round of MEETs cuts this to a fraction of a second.
 
 Source: the Redis cluster specification; CLUSTER SET-CONFIG-EPOCH, ADDSLOTSRANGE, MEET, REPLICATE.
 """
@@ -36,7 +35,7 @@ PRIMARY_UNKNOWN = "ERR Unknown node"
 
 @dataclass(frozen=True, slots=True)
 class Shard:
-    """One primary with its slots and the replicas it is to have."""
+    """One primary with its slots and its planned replicas."""
 
     primary: NodeView
     slots: tuple[int, int]
@@ -45,7 +44,7 @@ class Shard:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """Who is to be what. `notes` names what had to be given up."""
+    """The planned role of each node. `notes` lists the compromises made."""
 
     shards: tuple[Shard, ...]
     notes: tuple[str, ...]
@@ -56,7 +55,7 @@ class Layout:
 
 
 def refuse_unless_empty(nodes: Iterable[NodeView]) -> None:
-    """Raises PlanError that names every node that holds keys, owns slots, or knows other nodes."""
+    """Raises a PlanError that names every node that holds keys, owns slots, or knows other nodes."""
     refused = [f"{node.address} {why}" for node in nodes if (why := _occupied(node))]
     if refused:
         raise PlanError(
@@ -76,7 +75,7 @@ def _occupied(node: NodeView) -> str | None:
 
 
 def in_cluster(node: NodeView) -> bool:
-    """Whether it has been joined to others, or serves slots alone."""
+    """Whether the node has joined other nodes, or serves slots on its own."""
     return bool(node.others or node.myself.slots)
 
 
@@ -95,12 +94,12 @@ def primary_count(node_count: int, replicas_per_primary: int) -> int:
 def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int) -> Layout:
     """Assigns roles, slots and primaries. Raises PlanError when there are too few nodes.
 
-    Nodes that are over (7 nodes with one replica each) become further replicas.
+    Leftover nodes (7 nodes with one replica per primary) become extra replicas.
     """
     count = primary_count(len(nodes), replicas_per_primary)
     dealt = deal(nodes, [node.address.host for node in nodes])
     primaries, rest = dealt[:count], dealt[count:]
-    # Slots go by address, so that the table reads in order, whichever host was dealt first.
+    # Slots follow the order of the addresses, not the round-robin by host, so that the table reads in order.
     primaries.sort(key=lambda node: nodes.index(node))
     assigned = assign_replicas([p.address.host for p in primaries], [r.address.host for r in rest])
     shards = tuple(
@@ -153,20 +152,20 @@ def _identities(layout: Layout) -> list[Step]:
 
 
 def _introductions(nodes: Sequence[NodeView]) -> list[Step]:
-    """Everybody meets everybody; in large clusters everybody meets the first."""
+    """Every node meets every other; in large clusters the first node meets all the others."""
     pairs = combinations(nodes, 2) if len(nodes) <= PAIRWISE_MEET_MAX else ((nodes[0], n) for n in nodes[1:])
     return [Send(a.address, meet_command(b)) for a, b in pairs]
 
 
 def _reintroductions(nodes: Sequence[NodeView]) -> list[Step]:
-    """A second MEET in both directions between all, now that roles are settled."""
+    """A second MEET in both directions between all nodes, now that roles are settled."""
     if len(nodes) > PAIRWISE_MEET_MAX:
         return []
     return [Send(a.address, meet_command(b)) for a, b in permutations(nodes, 2)]
 
 
 def meet_command(node: NodeView) -> tuple[str | int, ...]:
-    """MEET with the bus port only where it is not the usual one: port + 10000."""
+    """The MEET for `node`. It includes the bus port only if that is not the usual port + 10000."""
     bus_port = node.myself.bus_port
     usual = bus_port in (0, node.address.port + 10_000)
     return ("CLUSTER", "MEET", node.address.host, node.address.port, *([] if usual else [bus_port]))
@@ -207,9 +206,7 @@ def _synchronised(layout: Layout) -> Await:
 
 
 def disagreement(layout: Layout, snapshot: ClusterSnapshot) -> str | None:
-    """What still keeps the cluster from being that of `layout` in the view of every node; None when nothing
-    does.
-    """
+    """The first way in which some node's view still differs from `layout`; None if all views match it."""
     return first_unmet(
         [f"{address} does not answer: {why}" for address, why in snapshot.unreachable.items()]
         + [_view_unmet(layout, view) for view in snapshot.views]
@@ -239,7 +236,7 @@ def _strangers(layout: Layout, view: NodeView) -> str | None:
 
 
 def unsynchronised(snapshot: ClusterSnapshot) -> str | None:
-    """The first of the answering replicas whose link to its primary is not up yet."""
+    """A message about the first replica that is unreachable or whose link is not up yet; None if all are."""
     return first_unmet(
         [f"{address} does not answer: {why}" for address, why in snapshot.unreachable.items()]
         + [

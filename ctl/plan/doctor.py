@@ -1,11 +1,12 @@
-"""A running cluster held against the checklist of production: what is set, and how it has fared.
+"""Compares a running cluster with the production checklist: its configuration, and how it has performed.
 
-`check` asks whether a cluster is whole; the doctor, whether it is fit to be relied on. So a default that is
-right on a laptop is a finding here. Severities are those of `check`: an `error` means that data is being lost
-or refused now, or that strangers can read it; a `warning`, that this is what comes next; an `info`, something
-to decide. Most things are set alike on all nodes, so a finding names all the nodes it holds for.
+`check` asks whether a cluster is intact; the doctor asks whether it is fit for production. So a default that
+is right on a laptop is a finding here. The severities are those of `check`. An `error` means that data is
+being lost or refused now, or that strangers can read it; a `warning` means that this is about to happen; an
+`info` is something to decide. Most settings are the same on all nodes, so one finding names all affected
+nodes.
 
-How it is set is looked at here, what it does under its load in `ctl.plan.doctor_load`.
+This module checks configuration; `ctl.plan.doctor_load` checks behaviour under load.
 Source: the pages of INFO and CONFIG GET, and the administration and security guides.
 """
 
@@ -31,7 +32,7 @@ LOOPBACK = ("127.", "::1", "localhost")
 
 
 def diagnose(examination: Examination) -> list[Finding]:
-    """All findings, gravest first."""
+    """All findings, most serious first."""
     found = [finding for check in CHECKS for finding in check(examination.inspection)]
     found += [finding for look in LOOKS for finding in look(examination)]
     return sorted(found, key=lambda finding: SEVERITIES.index(finding.severity))
@@ -107,7 +108,7 @@ def persistence(examination: Examination) -> Iterator[Finding]:
 
 
 def durability(examination: Examination) -> Iterator[Finding]:
-    """Writes that replicas confirm: on all nodes alike, synced, and with a replica to spare."""
+    """Checks replica-confirmed writes: set on all nodes, synced to disk, and with a spare replica."""
     wanted = {
         member.node_id: int(text)
         for member in examination.answering()
@@ -158,7 +159,7 @@ def durability(examination: Examination) -> Iterator[Finding]:
 
 
 def access(examination: Examination) -> Iterator[Finding]:
-    """Who gets in: the default user, protected mode and bind, which only together say it."""
+    """Checks who can connect, which depends on the default user, protected mode and bind together."""
     without = examination.where(lambda member: bool(examination.vitals_of(member).open_default_user))
     exposed = [member for member in without if _takes_strangers(examination, member)]
     inside = [member for member in without if member not in exposed]
@@ -204,14 +205,14 @@ def _takes_strangers(examination: Examination, member: Member) -> bool:
 
 
 def _loopback_only(bind: str | None) -> bool:
-    """Also where bind is not told: nothing is claimed then. An empty one means every address."""
+    """Also True if `bind` is unknown, so that nothing is reported. An empty `bind` means all addresses."""
     return bind is None or (
         bool(bind.split()) and all(each.lstrip("-").startswith(LOOPBACK) for each in bind.split())
     )
 
 
 def output_limits(examination: Examination) -> Iterator[Finding]:
-    """Normal clients are held up by their own unread replies, so they may be without limit."""
+    """Normal clients are slowed down by their own unread replies, so they need no limit."""
     endless: dict[str, list[Member]] = {}
     for member in examination.answering():
         words = (examination.directive(member, "client-output-buffer-limit") or "").split()

@@ -1,7 +1,7 @@
-"""What `ctl cluster doctor` looks at: an inspection, and what each node tells of its load and some keys.
+"""The input of `ctl cluster doctor`: an inspection, plus each node's load figures and a sample of its keys.
 
-Pure data, made by `ctl.execute.doctor`. A fact that a node does not tell is None, or is absent from its INFO
-and configuration, and then no finding rests on it. Source of the fields: the page of INFO.
+Pure data, built by `ctl.execute.doctor`. A fact that a node does not report is None, or missing from its INFO
+and configuration, and leads to no finding. Source of the fields: the page of INFO.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class SlowCommand:
 
 @dataclass(frozen=True, slots=True)
 class LargeCommand:
-    """An entry of the logs of long requests (`is_reply` False) and long replies."""
+    """An entry of the log of large requests (`is_reply` False) or of large replies."""
 
     name: str
     size_bytes: int
@@ -42,7 +42,7 @@ class LargeCommand:
 
 @dataclass(frozen=True, slots=True)
 class SampledKey:
-    """`size_bytes` is MEMORY USAGE's estimate; `frequency` OBJECT FREQ's counter, 0 to 255, under LFU."""
+    """`size_bytes` is from MEMORY USAGE; `frequency` is the LFU counter from OBJECT FREQ, 0 to 255."""
 
     name: bytes
     size_bytes: int | None
@@ -50,7 +50,7 @@ class SampledKey:
 
     @property
     def text(self) -> str:
-        """Its name as it can be shown: printable, and not too long."""
+        """The key's name for display: escaped, and truncated if long."""
         shown = name_of(self.name)
         return shown if len(shown) <= LONGEST_KEY else shown[: LONGEST_KEY - 1] + "…"
 
@@ -58,7 +58,7 @@ class SampledKey:
 @dataclass(frozen=True, slots=True)
 class NodeVitals:
     """`open_default_user`: whether a client that gives no password may run commands.
-    `written_bytes_per_s`: how fast the replication stream grew while the node was looked at.
+    `written_bytes_per_s`: how fast the replication stream grew while the node was examined.
     """
 
     open_default_user: bool | None = None
@@ -86,7 +86,7 @@ class Examination:
         return (member for member in self.snapshot.members if member.view is not None)
 
     def where(self, holds: Callable[[Member], bool]) -> list[Member]:
-        """The answering members for which it holds."""
+        """The reachable members for which `holds` is true."""
         return [member for member in self.answering() if holds(member)]
 
     def vitals_of(self, member: Member) -> NodeVitals:
@@ -105,7 +105,7 @@ def info(member: Member, field_name: str) -> str | None:
 
 
 def number(member: Member, field_name: str) -> float | None:
-    """A number of INFO; None where the node does not tell it."""
+    """A numeric INFO field; None if the node does not report it."""
     try:
         return float(info(member, field_name) or "")
     except ValueError:

@@ -1,7 +1,7 @@
-"""What a drill does to a cluster: whom it harms, for how long, and what is to be feared.
+"""The plan of a drill: which nodes it targets, for how long, and what the risks are.
 
-Pure: made from a snapshot before anything happens, shown, and confirmed. A drill is a rehearsal, so it begins
-with a cluster that is well; one that is not has its emergency already.
+Pure: built from a snapshot before anything happens, then shown and confirmed. A drill is a rehearsal, so it
+needs a healthy cluster; an unhealthy one already has a real emergency.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
 Kind = Literal["kill", "pause", "partition", "restart-rolling", "slow-disk"]
-TIMEOUTS = 2.5  # how long a fault lasts unless told otherwise, in node time-outs: detection, and some more
+TIMEOUTS = 2.5  # default duration of a fault, in node time-outs: enough for detection, plus a margin
 SHORTEST_S = 3.0
 SLOW_DISK_S = 10.0
 
 
 @dataclass(frozen=True)
 class Drill:
-    """`victims` are harmed, in this order; `sides` are those of a partition, else one with everybody.
-    `sync_delay_ms` is a slow disk's. `by_sentinels`: these notice and elect,
-    not the nodes themselves. `title` says it in a line.
+    """`victims` get the fault, in this order. `sides` are the sides of a partition; other drills have one
+    side with all nodes. `sync_delay_ms` is for slow-disk. With `by_sentinels`, sentinels rather than the
+    nodes detect the failure and elect. `title` is a one-line summary.
     """
 
     kind: Kind
@@ -43,18 +43,18 @@ class Drill:
 
     @property
     def patience(self) -> str:
-        """What the time is called after which a silent node is suspected."""
+        """The name of the time-out after which a silent node is suspected."""
         return "down-after-milliseconds" if self.by_sentinels else "node time-out"
 
     @property
     def majority(self) -> int | None:
-        """The number of the side that has most of the primaries with slots; None where no side has."""
+        """The index of the side with a majority of the primaries that own slots; None if there is none."""
         counts = [sum(bool(member.line.slots) for member in side) for side in self.sides]
         return next((at for at, count in enumerate(counts) if 2 * count > sum(counts)), None)
 
     @property
     def out_of_reach(self) -> frozenset[str]:
-        """Names of those that the others lose for some time, and then replace."""
+        """The names of the nodes that the others lose contact with for a while, and then replace."""
         if self.kind in ("kill", "pause"):
             return frozenset(member.name for member in self.victims)
         if self.kind == "partition" and self.majority is not None:
@@ -75,7 +75,7 @@ def plan_drill(
     sync_delay_ms: int = 0,
     by_sentinels: bool = False,
 ) -> Drill:
-    """`nodes` names victims, else they are chosen. Raises PlanError, UsageError."""
+    """`nodes` names the victims; without it they are chosen automatically. Raises PlanError, UsageError."""
     terms = duration_s, node_timeout_ms, sync_delay_ms
     drill = _plan(snapshot, kind, nodes, sides, *terms, by_sentinels=by_sentinels)
     return replace(drill, lost_max=0) if is_durable(snapshot) and not by_sentinels else drill
@@ -123,7 +123,7 @@ def _plan(
 
 
 def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
-    """The one that is named, else the first with slots and a replica, else the first with slots."""
+    """The named node, else the first primary with slots and a replica, else the first with slots."""
     if len(named) > 1:
         raise UsageError("one node is harmed at a time", "Name one.")
     if named:
@@ -149,7 +149,7 @@ def _fears(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> 
 
 
 def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) -> Drill:
-    """Sides as `A,B`, several in one text apart by `|`; those not named are a side of their own."""
+    """A side is written `A,B`; `|` separates sides within one text. Unnamed nodes form one more side."""
     words = [part for text in texts for part in text.split("|")]
     sides = [_side(snapshot, word) for word in words]
     if not sides:

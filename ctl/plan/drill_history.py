@@ -1,19 +1,19 @@
-"""What a drill's clients did to each key, and which of it a cluster took back.
+"""What a drill's clients did to each key, and which of their writes the cluster lost.
 
-A key has one writer, which sends one write at a time, and every write has a number that is larger than all
-before it. A write is `SET key number GET`: its reply names the value that it replaced. So a history needs no
-guess: from the value that is there at the end, each acknowledged write leads to the one before it, and this
-*chain* is what the cluster has really kept. An acknowledged write that is not on the chain is lost, even if
-later writes have long covered the place where it should be.
+Each key has one writer, which sends one write at a time, each with a higher number than all before it. A
+write is `SET key number GET`, so its reply gives the value that it replaced. No guessing is needed: starting
+from the final value, each acknowledged write points to its predecessor, and this *chain* is what the cluster
+really kept. An acknowledged write that is not on the chain is lost, even if later writes would have
+overwritten it long ago.
 
-A write without a reply (`UNKNOWN`) may have been done or not; both are well. When the chain passes through
-one, what it replaced was never told: the chain goes on at the acknowledged write before it, and the place is
-counted as `undecided`, since losses right before it would not be seen.
+A write without a reply (`UNKNOWN`) may or may not have been applied; both are correct. If the chain passes
+through such a write, the value it replaced is unknown. The chain then continues at the previous acknowledged
+write, and the gap counts as `undecided`, since losses right before it would go unnoticed.
 
-    lost       acknowledged, and not on the chain
-    stale      a read that began after a write of the chain was acknowledged, and found an older one
+    lost       acknowledged, but not on the chain
+    stale      a read that started after a write on the chain was acknowledged, but found an older value
     vanished   a read that found a value which was lost later
-    phantom    a value that nobody had sent by then, or of a write that was refused with an error
+    phantom    a value that no client had sent yet, or whose write was refused with an error
     replayed   a value that came back after it had been replaced
 """
 
@@ -33,13 +33,13 @@ class Outcome(Enum):
     UNKNOWN = "unknown"  # sent, and no reply came
 
 
-FOREIGN = -1  # a value that no drill of this run has written
+FOREIGN = -1  # a value that this run of the drill did not write
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Times in milliseconds on the drill's clock. `replaced` is the number that the reply named, None for
-    no value, FOREIGN for one that is not ours; only of an OK write. `node` is who answered.
+    """Times are milliseconds on the drill's clock. `replaced`, set only for an OK write, is the number in the
+    reply: None for no value, FOREIGN for a value that is not ours. `node` is the node that answered.
     """
 
     key: str
@@ -53,7 +53,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """A value found: its number, None for no value, or FOREIGN."""
+    """One read. `found` is the value's number, None for no value, or FOREIGN."""
 
     key: str
     sent_ms: float
@@ -64,7 +64,7 @@ class Read:
 
 @dataclass(frozen=True)
 class History:
-    """What was done. `final` has the values of all keys that could be read when all was over."""
+    """All writes and reads. `final` has the value of every key that could be read after the drill."""
 
     writes: tuple[Write, ...]
     reads: tuple[Read, ...]
@@ -83,8 +83,8 @@ class Lost:
 
 @dataclass(frozen=True, slots=True)
 class Odd:
-    """A value that a client should not have seen, when all was over if `at_ms` is None. `expected` is what
-    the key held by then, if known.
+    """A value that a client should not have seen. `at_ms` is None if it was seen after the drill. `expected`
+    is the value that the key should have had then, if known.
     """
 
     key: str
@@ -96,8 +96,8 @@ class Odd:
 
 @dataclass
 class Findings:
-    """Of all keys. `unread` counts keys that could not be read at the end: their chain begins at the last
-    acknowledged write instead.
+    """The results for all keys. `unread` counts keys that could not be read at the end; their chain starts at
+    the last acknowledged write instead.
     """
 
     writes: int = 0
@@ -116,7 +116,7 @@ class Findings:
 
 
 def check(history: History) -> Findings:
-    """Raises ValueError for a number that was used twice for a key."""
+    """Raises ValueError if a number was used twice for one key."""
     findings = Findings(writes=len(history.writes), reads=len(history.reads))
     writes: dict[str, list[Write]] = {}
     reads: dict[str, list[Read]] = {}
@@ -161,7 +161,7 @@ class _Key:
         self._check_reads(reads, chain)
 
     def _chain(self, end: int | None) -> set[int]:
-        """The numbers of the writes that were kept, in the last place or covered by a later one."""
+        """The numbers of the writes that were kept, either as the final value or until overwritten."""
         chain: set[int] = set()
         at = end
         while at is not None and (write := self._writes.get(at)) is not None:
@@ -194,7 +194,7 @@ class _Key:
                 self._findings.stale.append(odd)
 
     def _judge_value(self, found: int | None, seen_ms: float | None, expected: int | None, node: str) -> bool:
-        """Notes a phantom, and says whether it was one."""
+        """Records the value if it is a phantom, and returns whether it was."""
         if found is None:
             return False
         write = self._writes.get(found)

@@ -1,8 +1,8 @@
-"""How long clients could not write to a shard: the time between two acknowledged writes of it.
+"""How long clients could not write to a shard: the gap between two of its acknowledged writes.
 
-Writers of a shard send one write after the other, so while all is well the longest such time is that of a
-round trip and the writer's pause; `usual_ms`, the longest before the fault, tells how much of the rest is due
-to a slow machine. What counts is the longest one that ends after the fault.
+A shard's writers send one write at a time, so in a healthy cluster the longest gap is a round trip plus the
+writer's pause. `usual_ms`, the longest gap before the fault, shows how much is due to a slow machine. The
+outage is the longest gap that ends after the fault.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from ctl.plan.drill_history import Outcome, Write
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """Of one shard, as one group of clients felt it. Times in milliseconds after the fault.
+    """One shard's outage, as seen by one group of clients. Times are milliseconds after the fault.
 
-    `longest_ms` lies from `begin_ms` to `end_ms`; `over` is False when the writer ended without
-    another success. `expected` is False where a group cannot be served by design: clients beside a minority.
+    `longest_ms` spans `begin_ms` to `end_ms`. `over` is False if the writer stopped without another success.
+    `expected` is False if the group cannot be served by design: its clients are on a minority side.
 
-    `resumed_ms` is when a write was acknowledged again after the first that failed, by the node
-    `resumed_by`; None where none failed, or none was acknowledged after it. The longest time may be a later
-    one.
+    `resumed_ms` is the time of the first acknowledged write after the first failure, and `resumed_by` is the
+    node that acknowledged it. It is None if no write failed, or none succeeded afterwards. The longest gap
+    may come later.
     """
 
     shard: str
@@ -44,8 +44,8 @@ class Outage:
 def outage(
     shard: str, clients: str, writes: Sequence[Write], fault_ms: float, end_ms: float, *, expected: bool
 ) -> Outage:
-    """`writes` are those of the shard by that group, `end_ms` when its writer stopped. Raises ValueError when
-    no write was acknowledged before the fault.
+    """`writes` are that group's writes to the shard; `end_ms` is when its writer stopped. Raises ValueError
+    if no write was acknowledged before the fault.
     """
     done = sorted(write.done_ms for write in writes if write.outcome is Outcome.OK)
     first = bisect_left(done, fault_ms)

@@ -1,4 +1,4 @@
-"""How fast a shard took writes during a drill, and how long they took, in steps that a picture can show."""
+"""A shard's write rate and latency during a drill, in time steps for a chart."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ STEP_LENGTHS_MS = (100, 200, 500, 1000, 2000, 5000, 10_000, 30_000, 60_000)
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """Of one shard, as one group of clients felt it; the first step begins at `begin_ms` after the fault.
+    """One shard as seen by one group of clients. The first step starts `begin_ms` after the fault.
 
-    `acked` counts the writes acknowledged in each step, `slowest_ms` is how long the slowest of them took.
-    `half_ms` and `most_ms` are what half of all, and 99 of 100, did not exceed.
+    `acked` counts the writes acknowledged in each step, and `slowest_ms` is the slowest one's latency.
+    `half_ms` and `most_ms` are the median and p99 latency of all writes.
     """
 
     shard: str
@@ -34,10 +34,10 @@ class Pace:
 
 
 def pace(shard: str, clients: str, writes: Iterable[Write], begin_ms: float, end_ms: float) -> Pace:
-    """Of the writes of a shard by a group, from `begin_ms` to `end_ms` after the fault."""
+    """The pace of one group's writes to a shard, from `begin_ms` to `end_ms` after the fault."""
     lasts_ms = end_ms - begin_ms
     step_ms = next((each for each in STEP_LENGTHS_MS if lasts_ms / each <= STEPS_MAX), STEP_LENGTHS_MS[-1])
-    steps = max(1, int(lasts_ms // step_ms))  # the last one is whole, or it would look like a loss of speed
+    steps = max(1, int(lasts_ms // step_ms))  # a partial last step would look like a slowdown
     acked, slowest = [0] * steps, [0.0] * steps
     took: list[float] = []
     for write in writes:

@@ -1,4 +1,4 @@
-"""What a drill has shown, judged by limits: data for a reader, a machine and an exit status."""
+"""The results of a drill, judged against limits: the data behind the report, the JSON and the exit status."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ctl.plan.drill_timeline import Mark, Milestone
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What is allowed; None allows everything."""
+    """The most that is allowed; None means no limit."""
 
     unavailable_ms: float | None = None
     lost: int | None = None
@@ -23,7 +23,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class ClientErrors:
-    """One kind of error, as clients saw it; times after the fault."""
+    """One kind of error that clients saw; times are relative to the fault."""
 
     kind: str
     count: int
@@ -44,8 +44,8 @@ class Judgement:
 
 @dataclass(frozen=True)
 class Report:
-    """`recovered_ms` is when all nodes agreed and every replica followed again, after the healing; None when
-    they did not in time. `interrupted` by Ctrl-C: the fault was healed early.
+    """`recovered_ms` is when, after the healing, all nodes agreed and every replica was replicating again;
+    None if that did not happen in time. `interrupted` means that Ctrl-C healed the fault early.
     """
 
     drill: Drill
@@ -79,7 +79,7 @@ def judge(
     *,
     recovered: bool,
 ) -> tuple[Judgement, ...]:
-    """What holds always comes first: the cluster is whole again and shows nothing that was never written."""
+    """The unconditional checks come first: the cluster has recovered, and no value is corrupt."""
     wrong = len(findings.phantoms) + len(findings.replayed)
     verdict = [
         Judgement("the cluster is healthy again", "yes", "yes" if recovered else "no", recovered),
@@ -107,7 +107,7 @@ def judge(
 
 
 def grouped(errors: Sequence[tuple[float, str, str]]) -> tuple[ClientErrors, ...]:
-    """Of (time, kind, text), the most frequent kind first."""
+    """Groups (time, kind, text) entries by kind, most frequent first."""
     kinds: dict[str, list[tuple[float, str]]] = {}
     for at_ms, kind, text in errors:
         kinds.setdefault(kind, []).append((at_ms, text))

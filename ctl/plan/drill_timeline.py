@@ -1,9 +1,9 @@
-"""What happened when, from the lines that nodes log: the same words in Shoal, Redis and Valkey.
+"""A drill's timeline, built from the nodes' log lines, which read the same in Shoal, Redis and Valkey.
 
-A `Mark` is one thing that one node said or that was seen of it, with its time on the drill's clock: 0 is the
-moment of the fault. Node ids are replaced by addresses, so that a reader sees who is meant.
+A `Mark` is one event that a node logged or that was observed about it. Its time is on the drill's clock,
+where 0 is the moment of the fault. Node ids are replaced by addresses for readability.
 
-Source: the log lines of cluster, replication and sentinels in redis-server 7; they carry local time in
+Source: the cluster, replication and sentinel log lines of redis-server 7; they carry local time in
 milliseconds.
 """
 
@@ -49,7 +49,7 @@ _SAYINGS: tuple[tuple[Kind, str], ...] = (
     ("ready", "Ready to accept connections"),
     ("disk", "AOF fsync is taking too long"),
     ("switch", "DEBUG FAULT"),
-    # of sentinels
+    # sentinels
     ("sdown", "+sdown master"),
     ("odown", "+odown master"),
     ("election", "+try-failover"),
@@ -72,7 +72,7 @@ _OF_OTHERS: frozenset[Kind] = frozenset(("pfail", "fail", "fail-heard"))
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """`node` is an address, or empty for what clients or ctl saw. `source`: log, poll, clients or ctl."""
+    """`node` is an address; empty for what clients or ctl observed. `source`: log, poll, clients or ctl."""
 
     at_ms: float
     node: str
@@ -95,7 +95,7 @@ def marks_of(lines: Iterable[str], node: str, names: Mapping[str, str], fault_at
 
 
 def mark_of(happening: Happening, names: Mapping[str, str], at_ms: float) -> Mark:
-    """What polling has seen, for nodes whose logs nobody can read."""
+    """A mark for an event seen by polling, for nodes whose logs cannot be read."""
     node = names.get(happening.nodes[0], "") if happening.nodes else ""
     kind = _SEEN.get(happening.kind, "seen")
     if happening.kind == "role" and "primary" in happening.text:
@@ -104,7 +104,7 @@ def mark_of(happening: Happening, names: Mapping[str, str], at_ms: float) -> Mar
 
 
 def sentinel_marks(before: Sequence[SentinelView], now: Sequence[SentinelView]) -> Iterator[Mark]:
-    """What has become of the primary between two looks, as far as its sentinels say it."""
+    """Marks for the changes in the primary's state that its sentinels report between two polls."""
     for flag, kind, text in _FLAGS:
         saying = {view.address for view in before if flag in flags_of(view.primary)}
         for view in now:
@@ -123,7 +123,7 @@ def _kind(text: str) -> Kind | None:
 
 @dataclass(frozen=True, slots=True)
 class Milestone:
-    """The first of its kind after the fault."""
+    """The first mark of its kind after the fault."""
 
     name: str
     at_ms: float
@@ -147,10 +147,10 @@ _MILESTONES: tuple[tuple[str, tuple[Kind, ...]], ...] = (
 
 
 def milestones(marks: Sequence[Mark], out_of_reach: Collection[str] = ()) -> list[Milestone]:
-    """Of `marks` in any order: those that were reached, in the order of a fail-over.
+    """The milestones that were reached, in fail-over order. `marks` may be in any order.
 
-    Where some nodes were made `out_of_reach`, what others say of them counts, and not whom they miss
-    themselves, nor what a busy machine lets others suspect.
+    If nodes were made `out_of_reach`, only the other nodes' failure reports about them count. Their own
+    reports are ignored, and so are false suspicions caused by a busy machine.
     """
     found = []
     for name, kinds in _MILESTONES:
@@ -174,8 +174,8 @@ def _concerns(mark: Mark, out_of_reach: Collection[str]) -> bool:
 
 
 def write_marks(outages: Iterable[Outage], out_of_reach: Collection[str]) -> Iterator[Mark]:
-    """When the shards of nodes out of reach took writes again, and when the longest time without any ended:
-    two moments, where a shard had to wait again later. Only of clients that can be served.
+    """Marks when the shards of unreachable nodes accepted writes again, and when the longest gap ended. The
+    two differ if a shard stalled again later. Only clients that can be served count.
     """
     served = [each for each in outages if each.expected]
     for each in served:
@@ -189,7 +189,7 @@ def write_marks(outages: Iterable[Outage], out_of_reach: Collection[str]) -> Ite
 
 
 def condensed(marks: Iterable[Mark]) -> list[Mark]:
-    """In order of time, without what a node repeats: elections that it cannot begin, polls of one state."""
+    """Sorts marks by time and drops a node's repeats, such as elections that it cannot start."""
     kept: list[Mark] = []
     last: dict[tuple[str, str], str] = {}
     for mark in sorted(marks, key=lambda mark: mark.at_ms):

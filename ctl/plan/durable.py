@@ -1,7 +1,7 @@
-"""The declared mode in which no acknowledged write is lost: how it is set, and where it is on.
+"""Durable mode, in which no acknowledged write is lost: its directives, and how to detect it.
 
-A primary answers a write once so many replicas have it that they are, with itself, most nodes of the shard.
-Files are synced before a reply leaves, for shards all of whose nodes lose power. See docs/durability.md.
+A primary replies to a write once a majority of the shard's nodes, itself included, has it. Files are synced
+before the reply is sent, in case all nodes of a shard lose power. See docs/durability.md.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ CONFIRMED = "min-replicas-to-acknowledge"
 
 
 def durable_directives(replicas: int) -> Mapping[str, str]:
-    """What nodes are started with, for so many replicas of each primary (at least one)."""
+    """The directives to start nodes with, given the number of replicas per primary (at least one)."""
     return {CONFIRMED: str((replicas + 1) // 2), "appendonly": "yes", "appendfsync": "always"}
 
 
 def confirmation(member: Member) -> str | None:
-    """`ok`, `refusing` or `degraded`, as a primary says; None where replies wait for nobody."""
+    """A primary's reported state: `ok`, `refusing` or `degraded`; None if replies wait for no replica."""
     return member.view.info.get("confirmation_state") if member.view is not None else None
 
 
 def is_durable(snapshot: ClusterSnapshot) -> bool:
-    """Whether every primary with slots confirms its writes now."""
+    """Whether every primary with slots currently has its writes confirmed."""
     return all(confirmation(member) == "ok" for member in snapshot.primaries if member.line.slots)

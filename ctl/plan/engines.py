@@ -1,10 +1,10 @@
-"""Which servers understand each other.
+"""Which servers are compatible with each other.
 
-Messages between nodes carry extensions, which Redis and Valkey have numbered on their own since they parted.
-What Redis 8 sends as a secret, Valkey 8 takes for the address at which clients find the sender, and sends
-them there. Shoal's nodes tell the two apart, so a cluster can go from one to the other by way of Shoal.
+Cluster bus messages carry extensions, which Redis and Valkey have numbered independently since the fork.
+Valkey 8 mistakes the secret that Redis 8 sends for the sender's client address, and redirects clients there.
+Shoal nodes can tell the two apart, so a cluster can migrate from one to the other via Shoal.
 
-Rules of ACL users may name databases since Valkey 9.1, and there every user has such a rule.
+Since Valkey 9.1, ACL rules may name databases, and every user there has such a rule.
 """
 
 from __future__ import annotations
@@ -23,24 +23,24 @@ SHOAL_AS_REPLICA = "9.0.0"
 
 
 def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
-    """Whether `server`, as `valkey 9.1.0`, is of that maker and not older than that."""
+    """Whether `server`, such as `valkey 9.1.0`, has the name in `since` and at least its version."""
     name, _, version = server.partition(" ")
     return name == since[0] and tuple(map(int, _NUMBER.findall(version))) >= since[1]
 
 
 def limits_databases(server: str) -> bool:
-    """Whether it can keep users to some databases."""
+    """Whether the server can restrict users to certain databases."""
     return server.startswith("shoal ") or is_since(server, LIMITS_DATABASES)
 
 
 def replica_version(server: str) -> str:
-    """The version of Valkey that a replica gives its primary; empty where it gives none."""
+    """The Valkey version that `server` announces to its primary as a replica; empty if it announces none."""
     name, _, version = server.partition(" ")
     return {"valkey": version, "shoal": SHOAL_AS_REPLICA}.get(name, "")
 
 
 def clash(servers: Iterable[str]) -> tuple[str, str] | None:
-    """A Redis and a Valkey of `servers` that cannot be in one cluster; None where there are none."""
+    """A Redis and a Valkey among `servers` that cannot share a cluster; None if there is no such pair."""
     servers = sorted(set(servers))
     redis = next((server for server in servers if is_since(server, SECRETIVE)), None)
     valkey = next((server for server in servers if is_since(server, DUPED)), None)

@@ -1,7 +1,7 @@
-"""What a node that joins is given of what the others have: their ACL users.
+"""What a joining node gets from the existing members: their ACL users.
 
-Where members differ already, nobody but the operator knows who is right, so that is named and not copied.
-Settings of a node that somebody else has started are its own; those that matter and differ are named as well.
+If the members already differ, only the operator knows which is right, so the difference is reported and not
+copied. A node that ctl did not start keeps its own settings; important differences are reported too.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ WHERE = "`ctl cluster check` says where"
 
 @dataclass(frozen=True, slots=True)
 class Equipment:
-    """`users` are to be given, of whom the node lacks those in `added`. `unsure` are not the same on all
-    members. `risks` are sentences.
+    """`users` are to be copied to the node; `added` are those that it lacks entirely. `unsure` are the users
+    that differ between members. `risks` are sentences.
     """
 
     users: tuple[str, ...]
@@ -36,7 +36,7 @@ class Equipment:
 
 
 def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
-    """`newcomer` is the id of a node that `inspection` has beside the members; None for one to be started."""
+    """`newcomer` is the id of the joining node within `inspection`; None if the node is yet to be started."""
     members = [member for member in inspection.snapshot.members if member.node_id != newcomer]
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
     facts = inspection.facts.get(newcomer or "")
@@ -64,13 +64,13 @@ def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
 
 
 def differences(inspection: Inspection) -> list[str]:
-    """Sentences about users, functions and grave settings that nodes do not have alike."""
+    """Sentences about users, functions and important settings that differ between nodes."""
     found = (*user_drift(inspection), *function_drift(inspection), *config_drift(inspection))
     return [f"{each.text}." for each in found if each.is_problem]
 
 
 def _other_settings(others: Sequence[Mapping[str, str]], own: Mapping[str, str]) -> Iterator[str]:
-    """What all members have alike and the node has not, of settings that mean the same to all servers."""
+    """Settings on which all members agree but the node differs, among those that all servers share."""
     for name, value in sorted(own.items()):
         theirs = {each.get(name, value) for each in others}
         if SHARED.fullmatch(name) and len(theirs) == 1 and value not in theirs:
@@ -85,7 +85,7 @@ def _other_settings(others: Sequence[Mapping[str, str]], own: Mapping[str, str])
 def _compared(
     inspection: Inspection, members: Iterable[Member], pick: Callable[[NodeFacts], Mapping[str, str] | None]
 ) -> tuple[dict[str, str], list[str]]:
-    """Digests by name of what all members that told have alike, and the names of what they have not."""
+    """The digests, by name, on which all reporting members agree, and the names on which they differ."""
     told = [named for member in members if (named := pick(inspection.facts_of(member))) is not None]
     names = sorted({name for named in told for name in named})
     same = {name: told[0][name] for name in names if len({named.get(name) for named in told}) == 1}

@@ -1,7 +1,7 @@
-"""Where a key or a slot lives and why, in sentences, each with what it was read from.
+"""Explains where a key or a slot lives and why, in sentences with evidence.
 
-An explanation goes the way a client's command goes: from the key to what of it is hashed, to the slot, to the
-owner and what makes it that, to where the slot is moving, to the node that has the key.
+An explanation follows the path of a client's command: the key, the part of it that is hashed, the slot, the
+owner and why it is the owner, where the slot is moving, and the node that has the key.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ UNREAD = "unread"
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A sentence, and the observations that it rests on."""
+    """A sentence, and the observations that support it."""
 
     text: str
     evidence: tuple[str, ...] = ()
@@ -35,7 +35,7 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """`facts` are the answer for machines: text, numbers, or None."""
+    """`facts` is the machine-readable answer; its values are text, numbers, or None."""
 
     kind: SubjectKind
     subject: str
@@ -45,7 +45,7 @@ class Explanation:
 
 @dataclass(frozen=True, slots=True)
 class KeyCopy:
-    """What one node said about a key. `refusal` is its error reply, `kind` is empty where it has none."""
+    """One node's answer about a key. `refusal` is its error reply; `kind` is empty if it lacks the key."""
 
     node_id: str
     kind: str = ""
@@ -72,8 +72,8 @@ class Subject:
 def choose(
     snapshot: ClusterSnapshot, text: str | None, *, key: str | None, slot: int | None, node: str | None
 ) -> Subject:
-    """What the arguments mean. `text` may be any of the three, and is a node where it names one: people know
-    nodes by their ports, of which many are slots as well. Raises ArgumentError.
+    """Resolves the arguments. `text` may be a key, a slot or a node. A matching node wins, because people
+    know nodes by their ports and many ports are also slot numbers. Raises ArgumentError.
     """
     if key is not None:
         return _key_subject(key.encode())
@@ -95,7 +95,7 @@ def _key_subject(key: bytes) -> Subject:
 def explain_key(
     inspection: Inspection, key: bytes, counts: Mapping[str, int], copies: Sequence[KeyCopy]
 ) -> Explanation:
-    """`counts` are keys of its slot by node id, `copies` what each node that was asked said of the key."""
+    """`counts` has the slot's key count by node id; `copies` has each queried node's answer about the key."""
     slot = key_slot(key)
     owner = inspection.owner(slot)
     statements = [*_hashing(key), *_ownership(inspection, slot), *_openness(inspection, slot, counts)]
@@ -189,7 +189,7 @@ def _ownership(inspection: Inspection, slot: int) -> list[Statement]:
 
 
 def _opinions(snapshot: ClusterSnapshot, slot: int) -> dict[str, list[Member]]:
-    """Who the answering nodes take for the owner: viewers by node id, empty for nobody."""
+    """Groups the reachable members by the node id that each sees as the owner; an empty id means no owner."""
     opinions: dict[str, list[Member]] = {}
     for member in snapshot.members:
         if member.view is not None:
@@ -235,7 +235,7 @@ def _step(snapshot: ClusterSnapshot, replica: Member) -> str:
 
 
 def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> list[Statement]:
-    """Whether the slot is on its way, told by either end; and atomic migrations of it."""
+    """Whether either end reports the slot as migrating or importing, and any atomic migrations of it."""
     snapshot = inspection.snapshot
     told, evidence = [], []
     for member in snapshot.members:

@@ -1,9 +1,9 @@
-"""How a node is and why: who holds it for failed and since when, and what keeps a replica from election.
+"""Explains a node's state: who considers it failed and since when, and what blocks a replica's election.
 
-Failure is a matter of opinion. Each node suspects (PFAIL) whom its own pings do not reach within the node
-time-out; primaries report their suspicions to each other, and where a majority of those with slots agrees one
-of them says FAIL, and all follow. A replica of a failed primary then asks for votes, unless something in its
-own state forbids it; those conditions are checked here one by one, on the replica's own figures.
+Failure is a matter of opinion. A node suspects (PFAIL) any node that does not answer its pings within the
+node time-out. Primaries report their suspicions to each other. Once a majority of the primaries with slots
+agrees, one of them declares FAIL, and all nodes follow. A replica of a failed primary then asks for votes,
+unless its own state forbids it. This module checks those conditions one by one, using the replica's figures.
 
 Source: the Redis cluster specification, "Failure detection" and "Replica election and promotion".
 """
@@ -25,7 +25,7 @@ DEFAULT_PING_PERIOD_S = 10
 
 
 def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Explanation:
-    """`reports` are CLUSTER COUNT-FAILURE-REPORTS about it, by the id of the node that was asked."""
+    """`reports` has the result of CLUSTER COUNT-FAILURE-REPORTS for `member`, by the queried node's id."""
     statements = [*_identity(inspection, member), *_answering(member)]
     statements += _opinions(inspection, member, reports)
     statements += _own_state(member)
@@ -128,7 +128,7 @@ def _flag(line: NodeLine) -> str:
 
 
 def _own_state(member: Member) -> Iterator[Statement]:
-    """Why it says cluster_state:fail, from its own view."""
+    """Why the node reports cluster_state:fail, judging from its own view."""
     view = member.view
     if view is None or view.state_ok:
         return
@@ -158,7 +158,7 @@ def _own_state(member: Member) -> Iterator[Statement]:
 
 
 def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
-    """What becomes of a primary's slots: who took them, or why nobody does."""
+    """What happens to a primary's slots: which replica can take over, or why none does."""
     snapshot = inspection.snapshot
     replicas = snapshot.replicas_of(member.node_id)
     if not (member.failed_by or member.suspected_by or not member.reachable):
@@ -236,7 +236,7 @@ def _replica(inspection: Inspection, member: Member) -> Iterator[Statement]:
 def _obstacles(
     inspection: Inspection, replica: Member, primary: Member, *, failed: bool
 ) -> Iterator[Statement]:
-    """What keeps `replica` from being elected in place of `primary`; `failed`: it is needed now."""
+    """What prevents `replica` from being elected to replace `primary`. `failed`: the primary is down now."""
     if replica.view is None:
         yield Statement("it does not answer", (replica.reason,) if replica.reason else ())
         return
@@ -265,7 +265,7 @@ def _obstacles(
 
 
 def _stale(inspection: Inspection, replica: Member) -> Iterator[Statement]:
-    """The age of its data against cluster-replica-validity-factor."""
+    """Checks the age of the replica's data against cluster-replica-validity-factor."""
     assert replica.view is not None
     info, facts = replica.view.info, inspection.facts_of(replica)
     down = info.get("master_link_down_since_seconds", "0")
@@ -306,7 +306,7 @@ def _is_on(config: Mapping[str, str] | None, ending: str) -> bool:
 
 
 def _directive(config: Mapping[str, str] | None, ending: str) -> str:
-    """Of cluster-replica-…, which older servers call cluster-slave-…"""
+    """The value of cluster-replica-<ending>, which older servers call cluster-slave-<ending>."""
     known = config or {}
     return known.get(f"cluster-replica-{ending}", known.get(f"cluster-slave-{ending}", ""))
 

@@ -1,9 +1,9 @@
-"""Which replica is to be promoted, and whether the way asked for can work.
+"""Which replica to promote, and whether the requested mode can work.
 
-Three ways, as CLUSTER FAILOVER knows them. Graceful: the primary holds its writes until the replica has all
-of them, so nothing is lost; needs the primary. Force: an election without the primary's consent; what the
-replica has not received is lost. Takeover: the replica promotes itself without asking anybody, for a cluster
-that has lost the majority of its primaries.
+There are three modes, as in CLUSTER FAILOVER. Graceful: the primary pauses writes until the replica has
+caught up, so nothing is lost; this needs the primary. Force: an election without the primary's consent;
+writes that the replica has not received are lost. Takeover: the replica promotes itself without a vote, for a
+cluster that has lost the majority of its primaries.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Mode = Literal["graceful", "force", "takeover"]
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """`replica` is to take the place of `primary`."""
+    """A planned fail-over in which `replica` replaces `primary`."""
 
     replica: Member
     primary: Member
@@ -32,9 +32,9 @@ class Failover:
 
 
 def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
-    """`name` is the replica to promote, or a primary whose most advanced replica is.
+    """`name` is the replica to promote, or a primary whose most advanced replica is promoted.
 
-    Raises PlanError when there is no such node, or the way asked for cannot work.
+    Raises PlanError if there is no such node, or the requested mode cannot work.
     """
     member = find_one(snapshot, name)
     replica = best_replica(snapshot, member) if member.is_primary else member
@@ -59,7 +59,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
 
 
 def refuse_without_majority(snapshot: ClusterSnapshot) -> None:
-    """Raises SilentError where no replica can be elected, with the takeovers that bring the cluster back."""
+    """Raises SilentError if no replica can be elected. The hint lists takeovers that restore the cluster."""
     voters = [member for member in snapshot.primaries if member.line.slots]
     silent = [member for member in voters if _is_gone(snapshot, member)]
     missing = len(voters) // 2 + 1 - (len(voters) - len(silent))
@@ -80,14 +80,14 @@ def refuse_without_majority(snapshot: ClusterSnapshot) -> None:
 
 
 def _is_gone(snapshot: ClusterSnapshot, member: Member) -> bool:
-    """Whether other nodes miss it, too: ctl alone may be cut off from it."""
+    """Whether the other nodes have lost `member` too; it may be only ctl that is cut off from it."""
     lines = [line for view in snapshot.views for line in view.others if line.node_id == member.node_id]
     missed = member.failed_by or member.suspected_by or not any(line.link_up for line in lines)
     return not member.reachable and bool(missed)
 
 
 def find_one(snapshot: ClusterSnapshot, name: str) -> Member:
-    """The member that `name` (address, port, host name, id or its beginning) means. Raises PlanError."""
+    """The member that `name` (address, port, host name, id or id prefix) refers to. Raises PlanError."""
     found = snapshot.find(name)
     if not found:
         raise ArgumentError(
@@ -101,7 +101,7 @@ def find_one(snapshot: ClusterSnapshot, name: str) -> Member:
 
 
 def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member:
-    """The replica that answers and has received most, the first of equals. Raises PlanError for none."""
+    """The most advanced reachable replica; the first wins a tie. Raises PlanError if there is none."""
     able = [replica for replica in snapshot.replicas_of(primary.node_id) if replica.reachable]
     if not able:
         raise SilentError(f"{primary.name} has no replica that answers", "No node can take over.")
@@ -109,7 +109,7 @@ def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member:
 
 
 def uninformed(failover: Failover, snapshot: ClusterSnapshot) -> list[Address]:
-    """Where the answering nodes are that do not know the replica as one of the primary."""
+    """The addresses of reachable nodes that do not know that the replica belongs to this primary."""
     wanted = (failover.replica.node_id, failover.primary.node_id)
     return [
         view.address
@@ -119,7 +119,7 @@ def uninformed(failover: Failover, snapshot: ClusterSnapshot) -> list[Address]:
 
 
 def unlinked(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
-    """Without a bus link to its primary a replica refuses a graceful fail-over. None when it is there."""
+    """A message if the replica lacks the bus link to its primary that a graceful fail-over needs, or None."""
     for view in snapshot.views:
         if failover.mode == "graceful" and view.myself.node_id == failover.replica.node_id:
             up = {line.node_id for line in view.lines if line.link_up}
@@ -129,7 +129,7 @@ def unlinked(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
 
 
 def unsettled(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
-    """The first answering node that does not yet see the replica in its primary's place; None when all do."""
+    """A message about the first reachable node that does not see the promotion yet; None if all do."""
     for view in snapshot.views:
         line = next((line for line in view.lines if line.node_id == failover.replica.node_id), None)
         if line is None or not line.is_primary:
@@ -140,20 +140,20 @@ def unsettled(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
 
 
 def undone(failover: Failover, snapshot: ClusterSnapshot) -> bool:
-    """Whether the replica, which was promoted, says that it is one again."""
+    """Whether the promoted node reports that it is a replica again."""
     own = [view.myself for view in snapshot.views if view.myself.node_id == failover.replica.node_id]
     return any(not line.is_primary for line in own)
 
 
 def votes_kept_ms(replica: Member, node_timeout_ms: int) -> int:
-    """For how long the replica may count the votes of its last election for the next one, and take over in an
-    old epoch, which the others undo. `redis-server` does so; Shoal and Valkey begin anew each time.
+    """How long the replica may reuse the votes of its last election. It would then take over in an old epoch,
+    and the other nodes would undo that. `redis-server` does this; Shoal and Valkey start each election fresh.
     """
     return max(4 * node_timeout_ms, 4_000) if replica.server.startswith("redis ") else 0
 
 
 def probe_key(slots: SlotSet, word: str) -> bytes:
-    """A key that nobody else uses and that belongs to one of `slots` (not empty): `{n}:word`."""
+    """An otherwise unused key `{n}:word` that hashes to one of `slots`, which must not be empty."""
     assert slots, "no slots to probe"
     return next(
         key for number in range(1 << 30) if key_slot(key := b"{%d}:%b" % (number, word.encode())) in slots

@@ -1,7 +1,7 @@
-"""How a node fares, from two looks at it: rates, times of its commands, memory, hits and evictions.
+"""A node's metrics, computed from two samples: rates, command latency, memory, hits and evictions.
 
-LATENCY HISTOGRAM counts calls by powers of two of microseconds since the node started. What two looks differ
-by are the calls between them, and in their buckets percentiles are estimated: a time may be off by a third.
+LATENCY HISTOGRAM counts calls since the node started, in power-of-two buckets of microseconds. The difference
+of two samples gives the calls between them. Percentiles are estimated from buckets and may be off by a third.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ OWN_QUESTIONS = (
     "acl|", "cluster|", "command", "config|", "dbsize", "function|", "hello", "hotkeys|", "info", "latency|",
     "memory|", "object|", "ping", "psync", "replconf", "slowlog|", "time",
 )  # fmt: skip
-"""Commands of tools, ctl's own among them, and of replication: they say nothing of what clients do."""
+"""Commands sent by tools (including ctl) and by replication. They say nothing about the clients' load."""
 
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """None for what the node does not tell, or what did not happen: no calls, no reads. `ops_per_s` leaves
-    out what tools ask, where a node counts its commands by name.
+    """A field is None if the node does not report it, or had no calls or no reads to compute it from.
+    `ops_per_s` excludes the commands of tools if the node counts commands by name.
     """
 
     ops_per_s: float | None = None
@@ -37,8 +37,8 @@ class Figures:
 
 
 def parse_times(reply: Value) -> dict[int, int] | None:
-    """Calls by the upper end of their bucket in microseconds, of LATENCY HISTOGRAM; None for another
-    reply, and without any call: then the node does not keep count (latency-tracking no).
+    """Parses LATENCY HISTOGRAM into call counts by bucket limit in microseconds. None for any other reply,
+    and for an empty one, which means that the node does not track latency (latency-tracking no).
     """
     if not isinstance(reply, list) or not reply:
         return None
@@ -52,7 +52,7 @@ def parse_times(reply: Value) -> dict[int, int] | None:
 
 
 def _add(calls: Counter[int], buckets: list[Value]) -> None:
-    """A bucket's number has those of all before it."""
+    """The reply's counts are cumulative: each bucket includes all earlier ones."""
     before = 0
     for upper, total in zip(buckets[::2], buckets[1::2], strict=False):
         if isinstance(upper, int) and isinstance(total, int):
@@ -61,7 +61,7 @@ def _add(calls: Counter[int], buckets: list[Value]) -> None:
 
 
 def percentile(calls: Mapping[int, int], share: float) -> float | None:
-    """In microseconds; a bucket reaches down to half its upper end. None without calls."""
+    """In microseconds; None if there are no calls. A bucket starts at half its upper limit."""
     wanted = sum(calls.values()) * share
     for upper in sorted(calls):
         if calls[upper] and calls[upper] >= wanted:
@@ -71,7 +71,7 @@ def percentile(calls: Mapping[int, int], share: float) -> float | None:
 
 
 def figures(before: Sample | None, now: Sample, member: Member) -> Figures:
-    """Of what `member` did between the two."""
+    """The figures for `member` between the two samples."""
     if member.view is None or now.silent:
         return Figures()
     memory = _number(member, "used_memory")
@@ -99,7 +99,7 @@ def figures(before: Sample | None, now: Sample, member: Member) -> Figures:
 
 
 def _between(before: Mapping[int, int] | None, now: Mapping[int, int] | None) -> dict[int, int] | None:
-    """None where one is not known, and after a reset of the counters."""
+    """The calls between two samples; None if either is unknown or the counters were reset."""
     if before is None or now is None:
         return None
     calls = {upper: total - before.get(upper, 0) for upper, total in now.items()}

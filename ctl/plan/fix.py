@@ -1,21 +1,22 @@
-"""Which repairs a cluster needs, and which are not ours to choose.
+"""Which repairs a cluster needs, and which decisions are left to the operator.
 
-A repair never guesses. It follows what the nodes themselves declare, and where that leaves two answers it is
-left to the operator, with the option that decides:
+A repair never guesses. It follows what the nodes themselves report. If that allows two answers, the operator
+decides with an option:
 
-    open slots       finished forward where both ends have the slot open for each other, or the target has
-                     keys of it already; closed where nothing has moved. An owner that a stopped move has
-                     taken from the one end and not given to the other is the one that imports.
-    foreign keys     moved to the slot's owner, those that it lacks.
-    two copies       of a key: left where they are unless both are the same, or --keep says which survives.
-    uncovered slots  only with --cover-uncovered: to the node that holds most of their keys, else to the
-                     primary with the fewest slots.
-    disputed slots   to the claim with the larger epoch, which would win anyway, if the loser holds no key of
-                     them: redis-server would delete those.
-    dead nodes       forgotten only where named by --forget.
-    epochs           that collide are made different; strangers are introduced, and who has moved is again.
+    open slots       The move is finished if both ends have the slot open for each other, or the target
+                     already has keys of it. The slot is closed if nothing has moved. If an interrupted move
+                     left the slot without an owner, the importing node gets it.
+    foreign keys     Moved to the slot's owner, if it lacks them.
+    two copies       Both copies of a key stay, unless they are equal or --keep says which one survives.
+    uncovered slots  Assigned only with --cover-uncovered: to the node that holds most of their keys, else to
+                     the primary with the fewest slots.
+    disputed slots   The claim with the higher epoch wins, as it would anyway, provided that the loser holds
+                     no keys of them: redis-server would delete those.
+    dead nodes       Forgotten only if named by --forget.
+    epochs           Colliding epochs are made distinct. Nodes that do not know each other are introduced, and
+                     a node whose address has changed is introduced again.
 
-Everything else that `check` finds (drift, lag, placement) has no one right answer and is not touched.
+Everything else that `check` finds (drift, lag, placement) has no single right answer and is not touched.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ class Wishes:
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """One node's copy of a key; None is what could not be read (the slot is closed there)."""
+    """One node's copy of a key. A field is None if it could not be read (the slot is closed on that node)."""
 
     node: str
     kind: str | None = None
@@ -59,7 +60,7 @@ class Copy:
 
 
 def same(one: Copy, other: Copy) -> bool:
-    """Whether two copies are known to be equal. Times to live are read one after the other, so nearly so."""
+    """Whether two copies are known to be equal. TTLs are read at different times, so may differ slightly."""
     if one.digest is None or one.digest != other.digest or (one.ttl_ms is None) != (other.ttl_ms is None):
         return False
     return abs((one.ttl_ms or 0) - (other.ttl_ms or 0)) <= TTL_TOLERANCE_MS
@@ -82,7 +83,7 @@ class Collision:
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """A problem that is not repaired: `code` as in findings, why not, and what would repair it."""
+    """A problem that is not repaired: its `code` as in findings, the reason, and what would repair it."""
 
     code: str
     text: str
@@ -92,7 +93,7 @@ class Left:
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """The change that repairs what can be, the rest, and the keys that are on two nodes."""
+    """The change with all possible repairs, the remaining problems, and the keys that are on two nodes."""
 
     change: Change
     left: tuple[Left, ...]
@@ -101,14 +102,14 @@ class Diagnosis:
 
 @dataclass(frozen=True, slots=True)
 class _Verdict:
-    """Who is to own an open slot, or why that is not ours to say."""
+    """The owner that an open slot should get, or the reason why ctl cannot decide."""
 
     owner: Member | None
     reason: str
 
 
 def plan_fix(inspection: Inspection, collisions: Sequence[Collision], wishes: Wishes) -> Diagnosis:
-    """The repairs of a inspected cluster. Raises PlanError for a node to forget that must not be."""
+    """The repairs for an inspected cluster. Raises PlanError if --forget names a node that must stay."""
     return _Planner(inspection, collisions, wishes).plan()
 
 
@@ -153,7 +154,7 @@ class _Planner:
         return member
 
     def _introductions(self) -> list[Step]:
-        """Both ways where neither knows the other would be one too many: a handshake is mutual."""
+        """One introduction per pair of nodes is enough, since a handshake is mutual."""
         gone = {member.node_id for member in self._forgotten}
         pairs: dict[frozenset[str], Introduce] = {}
         for view in self._snapshot.views:
@@ -184,7 +185,7 @@ class _Planner:
         return list(bumps.values())
 
     def _unheard_claims(self) -> dict[Member, SlotSet]:
-        """Answering owners whose claim some view does not share, with these slots."""
+        """Reachable owners whose claims some view does not accept, with the slots concerned."""
         inspection, found = self._inspection, dict[Member, SlotSet]()
         truth = {member.node_id: member.line.slots - inspection.contested for member in inspection.voters}
         for slot in inspection.contested:
@@ -197,7 +198,7 @@ class _Planner:
             settled |= slots
         for view in self._snapshot.views:
             wrong = differing(truth, view.owners()) & settled
-            # Who does not know a node cannot believe it: introducing the two is another repair.
+            # A node cannot accept the claim of a node it does not know; a separate repair introduces them.
             known = {line.node_id for line in view.lines}
             for node_id, slots in truth.items():
                 member = self._snapshot.member(node_id) if node_id in known else None
@@ -206,7 +207,7 @@ class _Planner:
         return found
 
     def _disputed(self, slot: int, claims: Sequence[Member]) -> bool:
-        """Whether the claim of a node that would lose the slot holds keys; noted as left."""
+        """Whether a node that would lose the slot holds keys of it. If so, records a `Left`."""
         winner = self._inspection.owner(slot)
         losers = [
             member
@@ -263,7 +264,7 @@ class _Planner:
         return _Verdict(owner, f"nothing has left {owner.name}")
 
     def _silent(self, slot: int) -> Member | None:
-        """A member that is owner, source or target of an open slot and does not answer."""
+        """An unreachable member that is the owner, source or target of the open slot."""
         ids = set()
         for member in self._snapshot.members:
             for ends in (member.line.migrating, member.line.importing):
@@ -314,7 +315,7 @@ class _Planner:
                 if not self._collides(slot, holders[0], "uncovered-slots"):
                     groups.setdefault((holders[0], "it holds their keys"), []).append(slot)
                     load[holders[0]] += 1
-            # Neighbours stay together: a map of few ranges is easier to read and to send.
+            # Adjacent slots stay together: a map with few ranges is easier to read and to send.
             share = -(-len(empty) // len(primaries))
             for start in range(0, len(empty), share or 1):
                 least = min(primaries, key=lambda member: load[member])
@@ -356,7 +357,7 @@ class _Planner:
         ]
 
     def _collides(self, slot: int, owner: Member, code: str) -> bool:
-        """Whether the slot has to wait for a decision about keys with two values; noted as left."""
+        """Whether the slot has keys with two values, which need a decision. If so, records a `Left`."""
         if self._wishes.keep:
             return False
         found = [c for c in self._collisions if c.slot == slot and not c.same]
@@ -384,7 +385,7 @@ class _Planner:
         )
         return Settle(owner, wanted, keys, self._wishes.keep, reason)
 
-    # words
+    # messages
 
     def _risks(self, settles: Sequence[Settle]) -> Iterable[str]:
         for member in self._forgotten:

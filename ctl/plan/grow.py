@@ -1,8 +1,8 @@
-"""One node more, or one less: which primary a new replica is for, and what must be done before a node can go.
+"""Adding or removing a node: which primary gets a new replica, and what must happen before a node leaves.
 
-A replica is for the primary that needs it most: the one with the fewest that are alive; among equals one on
-another host, then one in another availability zone, than primary and replicas there are; then the one with
-most slots. A zone is what a node tells in INFO (availability_zone); where it tells none, only hosts count.
+A replica goes to the primary with the fewest live replicas. Ties go first to a shard with no node on the
+replica's host, then to one with no node in its availability zone, then to the primary with the most slots.
+The zone comes from INFO (availability_zone); if a node reports none, only hosts count.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from ctl.plan.steps import PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 VOTERS_MIN = 3
-"""One of two primaries is not a majority."""
+"""With two primaries, the survivor of a failure is not a majority."""
 
 
 def zone_of(view: NodeView | None) -> str:
-    """The availability zone that a node tells; empty for none."""
+    """The availability zone that a node reports; empty if it reports none."""
     return view.info.get("availability_zone", "") if view else ""
 
 
 def neediest(
     snapshot: ClusterSnapshot, host: str, zone: str, *, but: str = "", added: Mapping[str, int] | None = None
 ) -> Member:
-    """The primary that a replica on `host` in `zone` is best for; not `but`. Raises PlanError for none.
+    """The best primary, other than `but`, for a replica on `host` in `zone`. Raises PlanError if none exists.
 
-    `added` counts replicas that the same plan gives to a primary already.
+    `added` counts the replicas that the same plan has already given to each primary.
     """
     able = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != but]
     if not able:
@@ -51,7 +51,7 @@ def neediest(
 
 
 def refuse_another_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None) -> None:
-    """For a node to be added that is a member. Raises PlanError when it is to follow another primary."""
+    """For adding a node that is already a member: raises PlanError unless it follows `replica_of`, if set."""
     if replica_of is not None and member.line.primary_id != find_one(snapshot, replica_of).node_id:
         followed = snapshot.member(member.line.primary_id or "")
         role = f"a replica of {followed.name}" if followed else "a primary"
@@ -68,7 +68,7 @@ def plan_add(
     primary: Member | None,
     equipment: Equipment,
 ) -> tuple[Step, ...]:
-    """`view` is the new node's, None for one to be started; `primary`: whose replica it is."""
+    """`view` is the new node's; None if it is yet to be started. `primary` is the node it will replicate."""
     node = view.myself.node_id if view else ""
     if any(member.node_id == node or member.address == address for member in snapshot.members):
         raise PlanError(f"{address} is already a member of the cluster")
@@ -82,9 +82,9 @@ def plan_add(
 
 
 def plan_remove(snapshot: ClusterSnapshot, member: Member, own_ports: Sequence[int]) -> tuple[Step, ...]:
-    """Its slots to the others, its replicas to other primaries, then everybody forgets it.
+    """Moves the member's slots and replicas to other primaries, then has all nodes forget it.
 
-    `own_ports` are those of processes that ctl started: such a node is stopped. Raises PlanError.
+    `own_ports` are the ports of the nodes that ctl started; such a node is also stopped. Raises PlanError.
     """
     steps: list[Step] = []
     if member.line.slots:
@@ -107,8 +107,9 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own_ports: Sequence[i
 
 
 def is_needed_there(snapshot: ClusterSnapshot, replica: Member, step: Attach) -> bool:
-    """Whether a replica whose primary gave its last slot away follows one that would have no other, while
-    somebody else has gone to the one of `step`: the cluster moves replicas to orphans by itself.
+    """Whether `replica` should stay with its current primary instead of following `step`. The cluster moves
+    replicas to orphaned primaries by itself, for example after a primary gave away its last slot. The replica
+    stays if its current primary has no other replica, while the primary in `step` now has one.
     """
     own = replica.line.primary_id
     if own is None or own in (step.primary, step.former):
@@ -122,7 +123,7 @@ def is_needed_there(snapshot: ClusterSnapshot, replica: Member, step: Attach) ->
 
 
 def after_removal(snapshot: ClusterSnapshot, member: Member) -> tuple[str, ...]:
-    """What the cluster can no longer stand without it, in sentences."""
+    """Sentences about the failures that the cluster can no longer survive without `member`."""
     left = [m for m in snapshot.primaries if m.line.slots and m.node_id != member.node_id]
     risks = []
     if member.is_primary and member.line.slots and len(left) < VOTERS_MIN:
@@ -137,7 +138,7 @@ def after_removal(snapshot: ClusterSnapshot, member: Member) -> tuple[str, ...]:
 
 
 def _emptied(snapshot: ClusterSnapshot, member: Member) -> tuple[Move, ...]:
-    """Dealt so that the others are even after it; never between the others."""
+    """Distributes the member's slots so that the others end up even. No slot moves between the others."""
     others = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != member.node_id]
     if not others:
         raise PlanError(
@@ -153,7 +154,7 @@ def _emptied(snapshot: ClusterSnapshot, member: Member) -> tuple[Move, ...]:
 
 
 def filled(levels: Mapping[str, int], count: int) -> dict[str, int]:
-    """How many of `count` each takes, to be as even as can be: the emptiest are filled up first."""
+    """Splits `count` among the nodes so that their levels end up as even as possible, lowest first."""
     heights = dict(levels)
     while count:
         low = min(heights.values())

@@ -1,11 +1,11 @@
-"""Whether nodes hear each other, by what each says of its own links.
+"""Whether nodes hear each other on the cluster bus, judging by what each reports about its own links.
 
-A node that joins, or comes back with another program, may call itself connected while the others close every
-link that it opens: they cannot read its messages, or do not reach its bus port. So it counts only once each
-of the others has a link to it, and has had an answer over one.
+A node that joins, or restarts with another program, may report itself as connected while the others close
+every link it opens: they cannot parse its messages, or cannot reach its bus port. So the node counts as
+connected only once every other node has a link to it and has received an answer from it.
 
-In CLUSTER NODES a ping that waits for its answer has a time of its own (0 for none), which stays while links
-are closed and made again. An answer clears it, and makes the time of the last pong later.
+CLUSTER NODES shows the time of a pending ping (0 if there is none), and keeps it while links are closed and
+reopened. An answer clears it and advances the time of the last pong.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from collections.abc import Iterable
 from ctl.snapshot import ClusterSnapshot, NodeLine, NodeView
 
 STEADY_S = 0.3
-"""For how long nodes have to hear each other: longer than a link lives whose every message is refused."""
+"""How long nodes must keep hearing each other: longer than a link survives if every message is refused."""
 
 
 class Hearing:
-    """Of one node and all others of the snapshots that `unmet` is given.
+    """Tracks whether one node and all others hear each other, across the snapshots passed to `unmet`.
 
-    With `former`, views of the others since it was stopped, they must have had an answer later than those
-    know of. Else the first look at each pair counts for that, or no ping may be waiting.
+    `former` are the other nodes' views from after the node was stopped; each must then have a newer pong than
+    in its view. Without `former`, a pair needs a pong newer than the first one seen, or no pending ping.
     """
 
     def __init__(self, node: str, former: Iterable[NodeView] = ()) -> None:
@@ -35,7 +35,7 @@ class Hearing:
         self._restarted = frozenset(self._pongs)
 
     def unmet(self, snapshot: ClusterSnapshot) -> str | None:
-        """The first of the answering nodes that does not hear another; None for none."""
+        """A message about the first reachable node that does not hear another; None if all do."""
         own = next((view for view in snapshot.views if view.myself.node_id == self._node), None)
         if own is None:
             return f"{self._node[:8]} does not answer"
@@ -56,7 +56,7 @@ class Hearing:
 
 
 def heard(line: NodeLine) -> bool:
-    """Whether the node whose line this is has a link to that member, which it does not suspect."""
+    """Whether the reporting node has a link to the member in `line` and does not suspect it."""
     return line.link_up and not (line.failed or line.suspected or line.in_handshake)
 
 

@@ -15,7 +15,7 @@ SlotLoads = Mapping[int, Mapping[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class BusySlot:
-    """`cpu_percent` is how much of a core its commands took; None where nodes do not count that."""
+    """`cpu_percent` is the share of a core used by the slot's commands; None if the node does not count."""
 
     slot: int
     node_id: str
@@ -32,8 +32,8 @@ class NotedKey:
 
 @dataclass(frozen=True, slots=True)
 class CostlyKey:
-    """What a node told of a key that it tracked: of a core, and of requests and replies. None: others cost
-    more, so it did not tell.
+    """A tracked key's cost: its share of a core, and the bytes of its requests and replies. A figure is None
+    if the node did not report it because other keys cost more.
     """
 
     node_id: str
@@ -49,7 +49,7 @@ class CostlyKey:
 def costliest(
     tracked: Mapping[str, Iterable[CostlyKey]], most: int, *, by_traffic: bool = False
 ) -> tuple[CostlyKey, ...]:
-    """The keys of all nodes that cost most time, or most traffic."""
+    """The keys, across all nodes, with the most CPU time or the most traffic."""
     keys = [key for found in tracked.values() for key in found]
 
     def rank(key: CostlyKey) -> tuple[float, float, bytes]:
@@ -62,7 +62,7 @@ def costliest(
 def busiest_slots(
     examination: Examination, before: SlotLoads, now: SlotLoads, elapsed_s: float
 ) -> tuple[BusySlot, ...]:
-    """By CPU time between the two looks where that is counted, else by keys; none without either."""
+    """Ranks slots by CPU time between the two samples if it is counted, else by keys. Omits unused slots."""
     found = []
     for member in examination.snapshot.primaries:
         keys = examination.inspection.facts_of(member).slot_keys or {}
@@ -78,13 +78,13 @@ def busiest_slots(
 
 
 def big_keys(examination: Examination) -> tuple[NotedKey, ...]:
-    """Of those sampled, the largest first."""
+    """The largest of the sampled keys, largest first."""
     sized = [each for each in _keys(examination) if each.key.size_bytes is not None]
     return tuple(sorted(sized, key=lambda each: -(each.key.size_bytes or 0))[:LISTED])
 
 
 def hot_keys(examination: Examination) -> tuple[NotedKey, ...]:
-    """Of those sampled, the most used first; none unless the nodes count that (an LFU policy)."""
+    """The most used of the sampled keys, in order; empty unless the nodes use an LFU policy."""
     used = [each for each in _keys(examination) if each.key.frequency]
     return tuple(sorted(used, key=lambda each: -(each.key.frequency or 0))[:LISTED])
 

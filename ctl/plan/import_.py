@@ -1,9 +1,9 @@
-"""Commands of a single server, made fit for a cluster: which slots they touch, and how to split them.
+"""Adapts a standalone server's commands to a cluster: which slots they touch, and how to split them.
 
-A replication stream (or an AOF) of a server without slots has commands whose keys are all over the cluster.
-Most have one key. Of those with several, MSET, DEL and the like are nothing but many commands in one, and are
-split. What is left (RENAME, SUNIONSTORE, …) has to run where all its keys are; see
-`ctl.execute.import_apply`. What would undo the cluster's own data (FLUSHALL, SWAPDB) is never carried over.
+The replication stream (or AOF) of a standalone server has commands whose keys are spread over the cluster.
+Most have one key. Multi-key commands such as MSET and DEL are just many commands in one, and are split. The
+rest (RENAME, SUNIONSTORE, …) have to run on a node that has all their keys; see `ctl.execute.import_apply`.
+Commands that would destroy the cluster's own data (FLUSHALL, SWAPDB) are never imported.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from gossip.slots import key_slot
 
 Argv = Sequence[bytes]
 Mode = Literal["copy", "scan", "live", "cutover"]
-# MULTI and EXEC: what is between them runs one by one, since its keys may be anywhere.
+# MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
 IGNORED = frozenset({b"ping", b"multi", b"exec", b"publish", b"spublish", b"replconf", b"select"})
 FOR_ALL = frozenset({b"function", b"script"})
 FORBIDDEN = frozenset({b"flushall", b"flushdb", b"swapdb", b"move", b"debug", b"migrate"})
@@ -31,9 +31,9 @@ _NUMBERED = frozenset({b"zunionstore", b"zinterstore", b"zdiffstore"})
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """Where a command has keys, as COMMAND says: first, last (negative from the end), step.
+    """A command's key positions, from COMMAND: first, last (negative counts from the end), step.
 
-    `movable`: only the server can tell.
+    `movable`: only the server can determine the positions.
     """
 
     first: int
@@ -44,7 +44,7 @@ class Keys:
 
 @dataclass(frozen=True, slots=True)
 class Split:
-    """Commands of one slot each. One whose keys are in several is `crossing` and has no parts."""
+    """Commands of one slot each. A multi-slot command that cannot be split is `crossing` and has no parts."""
 
     parts: tuple[tuple[int, Argv], ...]
     crossing: bool = False
@@ -52,8 +52,8 @@ class Split:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A file: RDB up to `snapshot_bytes`, then commands up to `end`. In files before it there are `earlier`
-    commands.
+    """A file: RDB up to `snapshot_bytes`, then commands up to `end`. `earlier` counts the commands in the
+    preceding files.
     """
 
     path: Path
@@ -64,9 +64,9 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What is in files. Of all commands the first `flushed` have no effect, since a FLUSHALL followed them;
-    of the others `commands` counts those for the database that is wanted, by name. `torn` says what is cut
-    off.
+    """The contents of the source files. The first `flushed` commands have no effect, since a FLUSHALL follows
+    them. `commands` counts the remaining ones for the wanted database, by name. `torn` says what is
+    truncated.
     """
 
     parts: tuple[Part, ...]
@@ -77,8 +77,8 @@ class Contents:
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Where keys come from: one server or the primaries of a cluster (`snapshot`), or files. `node` is the
-    one that was named.
+    """Where keys come from: one server, the primaries of a cluster (`snapshot`), or files. `node` is the
+    address that the user gave.
     """
 
     title: str
@@ -92,21 +92,21 @@ class Origin:
     databases: frozenset[int] = field(default_factory=frozenset)
     rare: Mapping[str, Rare] = field(default_factory=dict)  # by kind
     watched: bool = False  # by sentinels
-    closed: bool = False  # refuses writes since a cut-over
+    closed: bool = False  # refuses writes because of a cut-over
 
     @property
     def reopening(self) -> str:
-        """The command that lets it take writes again."""
+        """The ctl command that lets the source accept writes again."""
         return f"ctl cluster import {self.node} --reopen"
 
 
 def database(word: bytes) -> int:
-    """Of SELECT; -1 for what is not a number."""
+    """Parses a database number, as in SELECT; -1 if it is not a number."""
     return int(word) if word.isdigit() else -1
 
 
 def databases(argv: Argv, selected: int) -> set[int]:
-    """Those that a command reads or writes where `selected` is the one it is sent to."""
+    """The databases that a command reads or writes when it runs in database `selected`."""
     name = argv[0].lower()
     if name == b"swapdb":
         return {database(word) for word in argv[1:3]}
@@ -120,7 +120,7 @@ def databases(argv: Argv, selected: int) -> set[int]:
 
 
 def command_table(reply: Iterable[object]) -> dict[bytes, Keys]:
-    """Of COMMAND's reply, by name in lower case."""
+    """Parses the reply of COMMAND into key positions by lower-case name."""
     table = {}
     for row in reply:
         if not isinstance(row, list) or len(row) < 6:
@@ -136,7 +136,7 @@ def command_table(reply: Iterable[object]) -> dict[bytes, Keys]:
 
 
 def positions(argv: Argv, keys: Keys) -> list[int]:
-    """Where the keys are in `argv`, unless they are movable."""
+    """The indexes of the keys in `argv`. Not valid for movable keys."""
     if not keys.first:
         return []
     last = keys.last if keys.last >= 0 else len(argv) + keys.last
@@ -144,7 +144,7 @@ def positions(argv: Argv, keys: Keys) -> list[int]:
 
 
 def positions_of(argv: Argv, found: Sequence[bytes]) -> list[int]:
-    """Where `found`, the keys that the server named, are in `argv`."""
+    """The indexes in `argv` of `found`, the keys that the server reported."""
     if argv[0].lower() in _NUMBERED:
         return [1, *range(3, 3 + int(argv[2]))]
     places, start = [], 1
@@ -157,7 +157,7 @@ def positions_of(argv: Argv, found: Sequence[bytes]) -> list[int]:
 
 
 def written(argv: Argv, places: Sequence[int]) -> list[bytes]:
-    """Of a command's keys, which are at `places`, those that it changes."""
+    """The keys that a command modifies; `places` are the indexes of all its keys."""
     name = argv[0].lower()
     if name.endswith(b"store") or name in (b"pfmerge", b"bitop"):
         places = places[:1]
@@ -167,7 +167,7 @@ def written(argv: Argv, places: Sequence[int]) -> list[bytes]:
 
 
 def split(argv: Argv, places: Sequence[int]) -> Split:
-    """The parts of a command whose keys are at `places`."""
+    """Splits a command by slot; `places` are the indexes of its keys."""
     slots = {key_slot(argv[at]) for at in places}
     name = argv[0].lower()
     if name == b"restore-asking":
@@ -190,8 +190,8 @@ def plan_import(
     mode: Mode,
     table: Mapping[bytes, Keys],
 ) -> Restore:
-    """What is about to happen. `table` has the commands that the cluster knows, where it matters. Raises
-    PlanError where it cannot.
+    """The plan of an import. `table` has the commands that the cluster knows, if they are needed. Raises
+    PlanError if the import is not possible.
     """
     others = sorted(db for db in origin.databases if databases.goal(db) is None)
     if databases.one is None and others:
@@ -212,7 +212,7 @@ def plan_import(
 
 
 def _check_commands(origin: Origin, table: Mapping[bytes, Keys], there: int, existing: Existing) -> None:
-    """Raises PlanError where the commands of files cannot all be carried out."""
+    """Raises PlanError unless all commands in the files can be run."""
     assert origin.contents is not None
     commands = origin.contents.commands
     if commands and there and existing != "replace":

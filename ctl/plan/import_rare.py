@@ -1,6 +1,6 @@
-"""Values that not every server can hold: which of them a cluster cannot take, as an import tells beforehand.
+"""Value types that not every server supports, so that an import can warn in advance about what is left out.
 
-Whether a server has a type is known by its commands. A hash with fields that expire is such a value too.
+A server's commands show whether it supports a type. A hash with expiring fields counts as such a type too.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ TYPES = {
     "TopK-TYPE": b"topk.query",
     "TDIS-TYPE": b"tdigest.info",
 }
-"""What TYPE answers, with a command that a server has for such values."""
+"""Maps a reply of TYPE to a command that exists on servers that support the type."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rare:
-    """So many values of a kind; `key` is the first of them, where one was seen. There may be `more`.
+    """The `number` of values of one kind, and the first `key`, if one was seen. There may be `more`.
 
-    None of a type means that the source has the type.
+    A `number` of 0 means only that the source supports the type.
     """
 
     number: int
@@ -43,12 +43,12 @@ class Rare:
 
 
 def command_for(kind: str) -> bytes:
-    """That which a server has that can hold such values; `kind` is as `ctl.execute.backup_rdb` names it."""
+    """A command that shows support for `kind`, which is named as in `ctl.execute.backup_rdb`."""
     return b"hpexpireat" if kind == EXPIRING_FIELDS else TYPES.get(kind.rpartition(" ")[2], b"")
 
 
 def left_out(found: Mapping[str, Rare], known: Collection[bytes]) -> Iterator[str]:
-    """A sentence for each kind that a cluster with the commands `known` does not take."""
+    """A sentence for each kind that a cluster with the commands `known` cannot store."""
     for kind, rare in sorted(found.items()):
         if rare.number and command_for(kind) not in known:
             least = "at least " if rare.more else ""

@@ -1,7 +1,7 @@
-"""What was begun and not ended, as far as the cluster itself tells: the open slots, as moves.
+"""Reconstructs an unfinished change from the cluster alone: its open slots, as moves.
 
-For when there is no journal: ctl ran on another machine, or it was not a ctl at all. An open slot names both
-ends, the source says to whom it is migrating it, or the target from whom it is importing it.
+This is for when there is no journal, because ctl ran on another machine or another tool started the move. An
+open slot identifies both ends: the source names its target, or the target names its source.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""The plans of steps that change who is a member: to join, to attach to a primary, to leave.
+"""Plans for the steps that change membership: joining, attaching to a primary, and leaving.
 
-To join is what creation does, for one node: it is introduced to all, and again in both directions once the
-handshakes are over, since only later messages carry roles and slots. It has joined when the others hear it,
-whatever it says itself.
+Joining works like creating a cluster, for one node: it meets all members, and meets them again in both
+directions after the handshakes, since only later messages carry roles and slots. It has joined once the
+others hear it, whatever it reports itself.
 
-To leave is to be forgotten by all within a minute, the time for which a node that was forgotten is not taken
-back from the gossip of others; it is told to forget as well (a soft reset), so that it does not come back by
-itself. A handshake that is still under way would bring it back, so that ends first.
+To leave, a node must be forgotten by all members within a minute, which is how long they ignore gossip about
+a forgotten node. The node gets a soft reset too, so that it does not rejoin by itself. A handshake in
+progress would bring it back, so handshakes have to end first.
 
 Source: CLUSTER MEET, REPLICATE, FORGET, RESET.
 """
@@ -22,7 +22,7 @@ from ctl.snapshot import Address, ClusterSnapshot, NodeView
 
 
 def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
-    """Of views that answer; `newcomer` may know some of them already."""
+    """`members` are the views of the reachable nodes; `newcomer` may know some of them already."""
     near = list(members[:1] if len(members) > PAIRWISE_MEET_MAX else members)
     known_to_all = Await(
         "every node knows every other",
@@ -73,7 +73,7 @@ def _uninformed(snapshot: ClusterSnapshot, newcomer: str) -> str | None:
 
 
 def plan_attach(nodes: Sequence[Address], replica: NodeView, primary_id: str) -> Plan:
-    """`replica` is to follow `primary_id` and be in step; `nodes` all answer."""
+    """Makes `replica` follow `primary_id` and waits until it is in sync. All `nodes` must be reachable."""
     replicate = Send(replica.address, ("CLUSTER", "REPLICATE", primary_id), retry_on=PRIMARY_UNKNOWN)
     heard = Await(
         "every node knows whose replica it is",
@@ -97,7 +97,7 @@ def _unattached(snapshot: ClusterSnapshot, replica: str, primary: str) -> str | 
 
 
 def plan_leave(snapshot: ClusterSnapshot, node: str) -> Plan:
-    """Of all that answer and know it, and of the node itself where it answers."""
+    """Has all reachable members that know `node` forget it, and resets `node` itself if it is reachable."""
     stay = [view for view in snapshot.views if view.myself.node_id != node]
     leaving = [view for view in snapshot.views if view.myself.node_id == node and view.others]
     member = snapshot.member(node)

@@ -1,4 +1,4 @@
-"""What every plan that moves slots needs: who may give and take, what must be in order before, and risks."""
+"""Shared by all plans that move slots: valid sources and targets, preconditions, and risks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ REDIRECTIONS = (
 
 
 def refuse_unless_settled(snapshot: ClusterSnapshot) -> None:
-    """Raises PlanError when slots cannot be moved safely now: some are open, unowned, or disagreed about."""
+    """Raises PlanError unless slots can move safely: none is open or disputed, and all owners are healthy."""
     opened = [member for member in snapshot.members if member.line.migrating or member.line.importing]
     if opened:
         slots = SlotSet(slot for m in opened for slot in (*m.line.migrating, *m.line.importing))
@@ -43,7 +43,7 @@ def refuse_unless_settled(snapshot: ClusterSnapshot) -> None:
 
 
 def primary_named(snapshot: ClusterSnapshot, name: str, purpose: str) -> Member:
-    """The primary that `name` means. Raises PlanError for none, for a replica, and for one not answering."""
+    """The primary that `name` refers to. Raises PlanError if it is unknown, a replica, or unreachable."""
     member = find_one(snapshot, name)
     if not member.is_primary:
         primary = snapshot.member(member.line.primary_id or "")
@@ -57,7 +57,7 @@ def primary_named(snapshot: ClusterSnapshot, name: str, purpose: str) -> Member:
 
 
 def moves_of(owners: Mapping[int, str], to: Mapping[int, str]) -> tuple[Move, ...]:
-    """One Move for each pair, from the owners of slots now and after; in ascending order of first slots."""
+    """One Move per source and target, from the current `owners` and the new ones; ordered by first slot."""
     pairs: dict[tuple[str, str], list[int]] = {}
     for slot in sorted(to):
         if owners[slot] != to[slot]:
@@ -71,7 +71,7 @@ def owners_of(snapshot: ClusterSnapshot) -> dict[int, str]:
 
 
 def parse_slots(text: str) -> SlotSet:
-    """Of `0-99,200`. Raises PlanError that says what is wrong with it."""
+    """Parses `0-99,200`. Raises a PlanError that says what is wrong."""
     ranges = []
     for word in filter(None, (part.strip() for part in text.split(","))):
         first, dash, last = word.partition("-")
@@ -92,12 +92,12 @@ def parse_slots(text: str) -> SlotSet:
 
 
 def taken_from_end(slots: SlotSet, count: int) -> SlotSet:
-    """The `count` highest: what stays, stays in one piece."""
+    """The `count` highest slots, so that the remaining ones stay contiguous."""
     return SlotSet(sorted(slots)[len(slots) - count :])
 
 
 def risks_of(snapshot: ClusterSnapshot, moves: Iterable[Move], *, atomic: bool) -> tuple[str, ...]:
-    """What may be felt or go wrong while `moves` run, in sentences."""
+    """Sentences about what clients may notice, or what may go wrong, while `moves` run."""
     moves = list(moves)
     if not moves:
         return ()

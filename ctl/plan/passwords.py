@@ -1,18 +1,18 @@
-"""A user's password is changed while clients go on: an ACL user can have several, so for a time both work.
+"""Rotates a user's password without interrupting clients. An ACL user can have several, so both work a while.
 
-    add     every node accepts the new password beside the old one; then the nodes log in with it, too
-    await   nobody has logged in with another password than the new one for a while
-    drop    the new password is the only one
+    add     every node accepts the new password as well as the old; then the nodes log in with the new one
+    await   wait until nobody has logged in with any other password for a while
+    drop    the new password becomes the only one
 
-Steps know a password by its SHA-256, as nodes do, so plans and journals hold none in readable form. What has
-to be sent as it is (masterauth, requirepass, ctl's own login) is found at the nodes, which keep it readable;
-`former` is what would be lost there.
+Steps identify a password by its SHA-256, as nodes do, so plans and journals contain none in plain text. When
+the plain text is needed (masterauth, requirepass, ctl's own login), ctl reads it from the nodes. `former`
+holds the one password that the nodes would no longer have after the change.
 
-Only Shoal tells who has logged in with which password. Of other servers it is known who was connected before
-the new password came, and afterwards who was refused.
+Only Shoal reports which password a client logged in with. For other servers, ctl knows only which clients
+connected before the new password was added, and afterwards which clients were refused.
 
-A primary that sentinels watch is changed in the same way. Sentinels have users of their own, perhaps with the
-same password, and they log in at the servers.
+The same steps apply to a primary that sentinels watch. Sentinels have their own users, possibly with the same
+password, and they log in to the servers.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ QUOTES = "'\""
 
 @dataclass(frozen=True, slots=True)
 class _Rotation:
-    """`user` is to have the password of the hash `password`. `before` has the hashes that it had, by node id.
+    """Gives `user` the password with the hash `password`. `before` has the previous hashes, by node id.
 
-    Nobody may have logged in with another for `quiet_s`; `wait_s` is how long that is waited for, None for
-    ever. `since_s` is when it was planned, in Unix time. `among` says whose user it is: NODES, SENTINELS, or
-    both.
+    No other password may have been used for `quiet_s`. `wait_s` limits the wait for that; None waits for
+    ever. `since_s` is the Unix time of planning. `among` says where the user is changed: NODES, SENTINELS,
+    or both.
     """
 
     user: str
@@ -73,7 +73,7 @@ PasswordStep = AddPassword | AwaitLogins | DropPasswords
 
 @dataclass(frozen=True, slots=True)
 class Logins:
-    """Who uses one password of a user: clients by id, and a line of CLIENT LIST for who logged in last."""
+    """The use of one of a user's passwords: client ids, and the CLIENT LIST line of the last login."""
 
     password: str
     clients: tuple[int, ...]
@@ -81,16 +81,17 @@ class Logins:
     last_client: str
 
     def was_within(self, seconds: float) -> bool:
-        """Whether somebody has logged in with it since then."""
+        """Whether a client has logged in with this password in the last `seconds`."""
         return self.last_s is not None and self.last_s < seconds
 
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """What a node knows of a user. `passwords` are hashes, None for no such user; `open`: it needs none.
+    """What a node knows about a user. `passwords` are hashes; None if there is no such user. `open` means
+    that the user needs no password.
 
-    `own_user` and `own` are what the node logs in with at others of its kind, `set_own` is the command that
-    changes that. `logins` is None where the server does not tell.
+    `own_user` and `own` are the user and password with which the node logs in to its peers; `set_own` is the
+    command that changes that password. `logins` is None if the server does not report them.
     """
 
     passwords: tuple[str, ...] | None
@@ -103,12 +104,12 @@ class Holding:
 
 
 OF_NODES = (*(("CONFIG", "GET", name) for name in ("masteruser", "masterauth", "requirepass")), ("TIME",))
-"""Asked after ACL GETUSER, for `parse_holding`."""
+"""The commands to send after ACL GETUSER, for `parse_holding`."""
 OF_SENTINELS = (
     *(("SENTINEL", "CONFIG", "GET", name) for name in ("sentinel-user", "sentinel-pass")),
     ("INFO", "server"),
 )
-"""Likewise, for `parse_sentinel`."""
+"""The commands to send to a sentinel after ACL GETUSER, for `parse_sentinel`."""
 
 
 def hash_of(password: str) -> str:
@@ -116,7 +117,7 @@ def hash_of(password: str) -> str:
 
 
 def parse_holding(user: Value, own_user: Value, own: Value, requirepass: Value, time: Value) -> Holding:
-    """Of ACL GETUSER, CONFIG GET of masteruser, masterauth and requirepass, and TIME."""
+    """Parses the replies of ACL GETUSER, CONFIG GET masteruser, masterauth and requirepass, and TIME."""
     fields = parse_map(user)
     found = fields.get("passwords")
     logins = fields.get("logins")
@@ -138,8 +139,8 @@ def parse_holding(user: Value, own_user: Value, own: Value, requirepass: Value, 
 
 
 def parse_sentinel(user: Value, own_user: Value, own: Value, info: Value) -> Holding:
-    """Of ACL GETUSER, SENTINEL CONFIG GET of sentinel-user and sentinel-pass, and INFO. A sentinel tells its
-    requirepass to nobody.
+    """Parses the replies of ACL GETUSER, SENTINEL CONFIG GET sentinel-user and sentinel-pass, and INFO. A
+    sentinel never reveals its requirepass.
     """
     time_us = parse_info(text_of(info)).get("server_time_usec", "0")
     found = parse_holding(user, own_user, own, None, [*divmod(int(time_us), 1_000_000)])
@@ -157,13 +158,13 @@ def _logins(fields: Mapping[str, Value], now_ms: int) -> Logins:
 
 
 def is_among(member: Member, among: Collection[str]) -> bool:
-    """Whether the user is one of `member`, too."""
+    """Whether `member` is of a kind (NODES, SENTINELS) listed in `among`."""
     return (SENTINELS if SENTINEL in member.line.flags else NODES) in among
 
 
 def silent(snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], among: Collection[str]) -> list[str]:
-    """Names of those who have to answer and do not: all who have the user, and sentinels where it is one of
-    nodes, since they log in there.
+    """The names of required members that do not answer. Required are all members in `among`, and also the
+    sentinels if the nodes' user changes, since sentinels log in to the nodes.
     """
 
     def is_missed(member: Member) -> bool:
@@ -175,14 +176,14 @@ def silent(snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], among: Co
 
 
 def refuse_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Holding]) -> None:
-    """Raises PlanError for one whose password cannot be changed; `holdings` are by node id."""
+    """Raises PlanError if the user's password cannot be changed. `holdings` are by node id."""
     names = {member.node_id: member.name for member in snapshot.members}
     lacking = [names[node] for node, holding in holdings.items() if holding.passwords is None]
     words = _WATCHED if isinstance(snapshot, WatchedSnapshot) else _CLUSTER
     if not holdings:
         raise SilentError("no node answers")
     if len(lacking) == len(holdings):
-        # Not named: somebody may have typed the password in its place.
+        # The name is not printed: the operator may have typed the password instead.
         raise ArgumentError(
             f"{words.whole} no user of that name",
             f"The argument is the name of a user, not the password: that is asked for. {words.list_users}",
@@ -195,7 +196,7 @@ def refuse_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Hol
 
 
 class _Words(NamedTuple):
-    """What is said of a cluster, or of servers with sentinels."""
+    """Message fragments that differ between a cluster and servers with sentinels."""
 
     whole: str
     list_users: str
@@ -221,8 +222,8 @@ _WATCHED = _Words(
 def places_of(
     snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], only: str | None
 ) -> tuple[str, ...]:
-    """Among whom a user's password is changed: at the nodes, and at the sentinels where it is the same, or
-    `only` at one of both.
+    """Where a user's password is changed: on the nodes, and on the sentinels too if they share it. `only`
+    restricts the change to one of the two.
     """
     if only is not None:
         return (only,)
@@ -240,8 +241,8 @@ def places_of(
 
 
 def refuse_unfit(snapshot: ClusterSnapshot, password: str) -> None:
-    """Sentinels of Redis and Valkey write passwords to their files without quoting them well, and then do not
-    start again. Raises PlanError for a password with which that would happen.
+    """Raises PlanError for a password that Redis and Valkey sentinels would quote incorrectly in their
+    configuration files, after which they would fail to restart.
     """
     if not any(char in QUOTES or char.isspace() or not char.isprintable() for char in password):
         return
@@ -264,7 +265,7 @@ def plan_rotation(
     since_s: float,
     among: Sequence[str] = (NODES,),
 ) -> tuple[PasswordStep, ...]:
-    """`password` is a hash. No step when it is the only one everywhere. Raises PlanError as `refuse_user`."""
+    """`password` is a hash. No steps if it is already the only one everywhere. Raises as `refuse_user`."""
     refuse_user(snapshot, user, holdings)
     before = {node: holding.passwords or () for node, holding in holdings.items()}
     all_of_them = sum(is_among(member, among) for member in snapshot.members)
@@ -275,7 +276,7 @@ def plan_rotation(
 
 
 def _former(user: str, password: str, holdings: Mapping[str, Holding]) -> str:
-    """The nodes' own password that is to be replaced, unless requirepass is the same."""
+    """The old password that the nodes log in with; empty if requirepass holds the same one."""
     own = {h.own for h in holdings.values() if h.own_user == user and h.own and hash_of(h.own) != password}
     kept = {h.requirepass for h in holdings.values()}
     return min(own - kept, default="")
@@ -287,7 +288,7 @@ def risks_of_rotation(
     quiet_s: float,
     among: Sequence[str] = (NODES,),
 ) -> list[str]:
-    """Sentences."""
+    """The risks of the rotation, as sentences."""
     risks = []
     if missed := silent(snapshot, holdings, among):
         names = listed(missed, "does")
@@ -302,7 +303,7 @@ def risks_of_rotation(
 
 
 class Who(NamedTuple):
-    """A client as operators know it, from a line of CLIENT LIST. `name` is what it has given itself."""
+    """A client as operators know it, from a line of CLIENT LIST. `name` is the name that the client set."""
 
     name: str
     host: str
@@ -319,8 +320,8 @@ def _fields(line: str) -> dict[str, str]:
 
 
 def is_before(line: str, own: int, seconds: float, user: str) -> bool:
-    """Whether an ordinary client of `user` has connected before the connection `own`, and so long ago. Its
-    age is in whole seconds: the number tells who has come in the same second.
+    """Whether `line` is an ordinary client of `user` that connected before connection `own` and at least
+    `seconds` ago. Ages are whole seconds, so the client id orders connections within the same second.
     """
     fields = _fields(line)
     ordinary = not {"S", "M"} & set(fields.get("flags", ""))
@@ -329,7 +330,7 @@ def is_before(line: str, own: int, seconds: float, user: str) -> bool:
 
 
 def named_clients(lines: Iterable[str]) -> str:
-    """The first of them: `billing at 10.0.0.5:40112, a client at 10.0.0.6 (3 connections)`."""
+    """Names the first few clients: `billing at 10.0.0.5:40112, a client at 10.0.0.6 (3 connections)`."""
     found: dict[Who, set[str]] = {}
     for line in lines:
         found.setdefault(Who.of(line), set()).add(_fields(line).get("addr", ""))

@@ -1,4 +1,4 @@
-"""What a change tells of while it moves slots."""
+"""The progress that a change reports while it moves slots."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Progress:
 
     @property
     def left_s(self) -> float | None:
-        """How long the rest takes at this pace: by keys where there are any, by slots else; None at first."""
+        """The time left at the current pace, by keys if there are any, else by slots; None at the start."""
         done, total = self.slots_done, self.slots_total
         if self.keys_total:
             done, total = min(self.keys_done, self.keys_total), self.keys_total

@@ -1,13 +1,13 @@
-"""Which slots to move so that every primary bears its share, with as few slots moved as can be.
+"""Which slots to move so that every primary carries its share, moving as few slots as possible.
 
-By slots the least is known: each node's share is its weight's part of all slots, a whole number, and the odd
-ones go to those that would have to give them away otherwise. What is above its share is then what must move,
-slot by slot, and no plan moves fewer.
+Balancing by slots has an exact minimum. A node's share is its weight's part of all slots, rounded down, and
+the leftover slots go to nodes that would otherwise have to give them away. Exactly the slots above each share
+must then move, and no plan moves fewer.
 
-By load (keys, memory, operations) slots differ, and the least would be a knapsack. The plan takes, again and
-again, the node that is most above its share and the one most below, and moves the heaviest slot that brings
-both nearer: heavy slots first means few slots. It ends when all are within the threshold, or when no slot is
-light enough to help.
+When balancing by load (keys, memory, operations), slots differ and the minimum is a knapsack problem. The
+plan repeatedly takes the node furthest above its share and the one furthest below, and moves the heaviest
+slot that brings both closer. Moving heavy slots first keeps the count low. It stops when all nodes are within
+the threshold, or when no slot is light enough to help.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ THRESHOLD_PERCENT = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """A primary, its slots, and its weight among all; weight 0: it gives all away."""
+    """A primary, its slots, and its relative weight. With weight 0 it gives all its slots away."""
 
     node: str
     slots: SlotSet
@@ -38,9 +38,9 @@ class Share:
 def shares_of(
     snapshot: ClusterSnapshot, weights: Mapping[str, float], *, use_empty: bool
 ) -> tuple[Share, ...]:
-    """Primaries that take part: those with slots, with a weight given, and with `use_empty` all.
+    """The primaries that take part: those with slots or a given weight above 0, or all with `use_empty`.
 
-    `weights` are by id. Raises PlanError when nobody is to have anything.
+    `weights` are by node id. Raises PlanError if every weight is 0.
     """
     shares = tuple(
         Share(member.node_id, member.line.slots, weights.get(member.node_id, 1.0))
@@ -55,7 +55,7 @@ def shares_of(
 
 
 def targets(shares: Sequence[Share]) -> dict[str, int]:
-    """How many slots each is to have, the sum unchanged; odd ones stay where they are if they can."""
+    """Each node's target slot count; the total is unchanged. Leftover slots stay in place if possible."""
     total = sum(len(share.slots) for share in shares)
     weight = sum(share.weight for share in shares)
     exact = {share.node: total * share.weight / weight for share in shares}
@@ -76,7 +76,7 @@ def targets(shares: Sequence[Share]) -> dict[str, int]:
 def rebalance_slots(
     shares: Sequence[Share], *, threshold_percent: float = THRESHOLD_PERCENT
 ) -> dict[int, str]:
-    """The new owner by slot that moves; empty when all are within `threshold_percent` of their shares."""
+    """The new owner of each slot that moves; empty if all are within `threshold_percent` of their shares."""
     wanted = targets(shares)
     if not any(_off(len(s.slots), wanted[s.node], threshold_percent) for s in shares):
         return {}
@@ -97,17 +97,17 @@ def rebalance_slots(
 
 
 def _off(have: float, wanted: float, threshold_percent: float) -> bool:
-    """Whether `have` is further from `wanted` than the threshold; of nothing wanted, anything is."""
+    """Whether `have` differs from `wanted` by more than the threshold. If `wanted` is 0, any amount does."""
     return abs(have - wanted) * 100 > threshold_percent * wanted
 
 
 def rebalance_load(
     shares: Sequence[Share], load: Mapping[int, float], *, threshold_percent: float = THRESHOLD_PERCENT
 ) -> dict[int, str]:
-    """As `rebalance_slots`, for the `load` of slots. Nodes of weight 0 give even their empty slots away."""
+    """Like `rebalance_slots`, but by each slot's `load`. Nodes of weight 0 give away even empty slots."""
     weight = sum(share.weight for share in shares)
     total = sum(load.get(slot, 0.0) for share in shares for slot in share.slots)
-    # What each has below its share: negative for those that have too much.
+    # How far each node is below its share; negative if it has too much.
     lacks = {
         share.node: total * share.weight / weight - sum(load.get(slot, 0.0) for slot in share.slots)
         for share in shares

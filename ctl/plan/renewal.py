@@ -1,12 +1,12 @@
-"""A nodes.conf under new ids: what makes a cluster of its own of copied nodes.
+"""Rewrites a nodes.conf with new ids, which turns copied nodes into a separate cluster.
 
-Every id in the file, of nodes and of shards, becomes another. Which one depends on the old id and a name
-alone, so the files of one cluster agree afterwards, also when they are on several machines. Addresses become
-those of the copies; where they are not known, a node has none, and is found when it is introduced. What was
-noted of other nodes for a while (host names, failures, times) goes. Slots and epochs stay.
+Every node id and shard id in the file is replaced. The new id depends only on the old id and a name, so all
+files of one cluster agree afterwards, even on different machines. Addresses become those of the copies. If a
+copy's address is unknown, the node has none until it is introduced. Transient state about other nodes (host
+names, failures, times) is dropped. Slots and epochs stay.
 
-Other lines are taken for words, not for what they say: whatever a later version adds to the file is kept,
-with its ids renewed.
+Other lines are treated as plain text and not interpreted, so anything that a later version adds to the file
+is kept, with its ids replaced.
 
 Source: the page of CLUSTER NODES; `gossip.nodes_conf`.
 """
@@ -22,20 +22,20 @@ from ctl.snapshot import Address
 BUS_OFFSET = 10_000
 _ID = re.compile(r"\b[0-9a-f]{40}\b")
 _FIELDS = 8
-_PASSING = {"fail", "fail?", "noaddr"}  # flags of the node's present state
-_ANNOUNCED = "vars shoal-announced "  # where a member sends its clients
+_PASSING = {"fail", "fail?", "noaddr"}  # transient flags
+_ANNOUNCED = "vars shoal-announced "  # the address that a member announces to clients
 _KEPT = ("shard-id=", "availability-zone=")
-_BACKUP = re.compile(r" shoal-backup \S+")  # of the original
-_PORTS = ("tls-port=", "tcp-port=")  # which of them is there says of which kind the first port is
+_BACKUP = re.compile(r" shoal-backup \S+")  # refers to a backup of the original
+_PORTS = ("tls-port=", "tcp-port=")  # which one is present shows whether the first port uses TLS
 
 
 def new_id(old: str, name: str) -> str:
-    """The id that takes the place of another."""
+    """The id that replaces `old`."""
     return sha1(f"{name}:{old}".encode(), usedforsecurity=False).hexdigest()
 
 
 def own_id(text: str) -> str:
-    """The id of the node whose file this is. Raises ValueError for no nodes.conf."""
+    """The id of the node that this file belongs to. Raises ValueError if it is not a nodes.conf."""
     for line in text.splitlines():
         fields = line.split()
         if len(fields) >= _FIELDS and "myself" in fields[2].split(",") and _ID.fullmatch(fields[0]):
@@ -44,7 +44,7 @@ def own_id(text: str) -> str:
 
 
 def renew(text: str, name: str, places: Mapping[str, Address]) -> str:
-    """The file's text under new ids; `places` are the copies' addresses by the old ones."""
+    """The file's text with new ids; `places` has the copies' addresses, by old id."""
     lines = [_renew_line(line, places) for line in text.split("\n") if not line.startswith(_ANNOUNCED)]
     return _ID.sub(lambda found: new_id(found[0], name), "\n".join(lines))
 
@@ -64,7 +64,7 @@ def _renew_line(line: str, places: Mapping[str, Address]) -> str:
 
 
 def _address(told: str, place: Address | None) -> str:
-    """`ip:port@bus,hostname,name=value…` of the copy, as far as the old one goes."""
+    """The copy's `ip:port@bus,hostname,name=value…`, with only the parts that the old address had."""
     host, port = place or ("", 0)
     bus_port = port + BUS_OFFSET if port else 0
     _, *more = told.split(",")

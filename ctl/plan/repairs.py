@@ -1,7 +1,7 @@
-"""The steps of a repair, beside those of other changes.
+"""The repair steps, which complement the steps of other changes.
 
-Like all steps of a change they name nodes by id, are idempotent, and say what is to be, not what to send:
-the executor looks at the cluster again before it does anything.
+Like all steps of a change, they refer to nodes by id, are idempotent, and describe the desired state rather
+than commands to send. The executor inspects the cluster again before it does anything.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ Keep = Literal["", "source", "target", "newer"]
 
 @dataclass(frozen=True, slots=True)
 class Settle:
-    """`slots` belong to `owner`, are closed everywhere, and all of their keys that answering primaries hold
-    are there. `keys` is how many have to be moved, as counted when the plan was made.
+    """Gives `slots` to `owner`, closes them on all nodes, and moves their keys from all reachable primaries
+    to `owner`. `keys` is the number of keys to move, as counted when the plan was made.
 
-    `keep` says which copy survives where a key is on two nodes with two values: the one on the node that it
-    moves from, the one on `owner`, or the one used last; empty for none, then both stay where they are.
+    `keep` says which copy survives if a key has different values on two nodes: the source's, `owner`'s, or
+    the one used last. If it is empty, both stay where they are.
     """
 
     kind: ClassVar[str] = "settle"
@@ -33,7 +33,7 @@ class Settle:
 
 @dataclass(frozen=True, slots=True)
 class Bump:
-    """`node` takes a new, largest configuration epoch, so that its claims count everywhere."""
+    """`node` takes a new, highest config epoch, so that all nodes accept its claims."""
 
     kind: ClassVar[str] = "bump"
     node: str
@@ -42,7 +42,7 @@ class Bump:
 
 @dataclass(frozen=True, slots=True)
 class Introduce:
-    """`node` gets to know `other`."""
+    """Introduces `node` to `other`."""
 
     kind: ClassVar[str] = "introduce"
     node: str

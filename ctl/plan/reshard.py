@@ -1,4 +1,4 @@
-"""Which slots a reshard moves: a number of them taken from sources in proportion, or those that are named."""
+"""Which slots a reshard moves: a given number, taken from the sources in proportion, or the named slots."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ ALL = "all"
 def plan_reshard(
     snapshot: ClusterSnapshot, sources: Sequence[str], target: str, count: int | None, slots: SlotSet | None
 ) -> tuple[Move, ...]:
-    """The moves of `count` slots of `sources` (names, or `all`), or of `slots`, to `target`.
+    """Moves to `target` either `count` slots from `sources` (names, or `all`), or the given `slots`.
 
-    With `slots`, `sources` may be empty: they are whoever owns them. Slots that `target` has stay there.
-    Raises PlanError for what cannot be.
+    With `slots`, `sources` may be empty and defaults to their owners. Slots that `target` already has stay.
+    Raises PlanError if the request is not possible.
     """
     refuse_unless_settled(snapshot)
     to = primary_named(snapshot, target, "take")
@@ -44,7 +44,7 @@ def plan_reshard(
 
 
 def _givers(snapshot: ClusterSnapshot, names: Sequence[str], to: Member) -> list[Member]:
-    """The sources, each once, each with slots."""
+    """The source nodes. Each must own slots and be named only once."""
     if list(names) == [ALL]:
         return [m for m in snapshot.primaries if m.line.slots and m.node_id != to.node_id]
     givers: list[Member] = []
@@ -75,7 +75,7 @@ def _named(
 
 
 def proportional(sizes: Sequence[int], count: int) -> list[int]:
-    """`count` dealt in proportion to `sizes`, by largest remainders; no share exceeds its size."""
+    """Splits `count` in proportion to `sizes`, by largest remainder; no share exceeds its size."""
     total = sum(sizes)
     assert 0 <= count <= total, (count, total)
     shares = [size * count // total for size in sizes]

@@ -1,7 +1,7 @@
-"""What a restore or an import is about to do, whether it can, and what came of it.
+"""The plan, preconditions and outcome of a restore or an import.
 
-Keys go wherever the cluster's map says that their slots are, so the shape of the cluster that was backed up
-does not matter. What matters is what the cluster has already: nothing, or it has to be said whose value
+Keys go to the current owners of their slots, so the shape of the backed-up cluster does not matter. What
+matters is the target's existing data: the cluster must be empty, or the operator must say which value
 survives. ctl never chooses.
 """
 
@@ -26,22 +26,22 @@ CHOOSE_DATABASE = "Choose one with --db N. The others are left out."
 
 @dataclass(frozen=True, slots=True)
 class Databases:
-    """Where keys go: those of the source's database `one` into the cluster's first, else each into the one of
-    the same number. The cluster has `count`.
+    """Maps source databases to the cluster's, of which there are `count`. If `one` is set, only that database
+    is copied, into database 0. Otherwise each database keeps its number.
     """
 
     one: int | None
     count: int = 1
 
     def goal(self, db: int) -> int | None:
-        """The cluster's database for keys of the source's `db`; None for those that have no place."""
+        """The cluster's database for keys from the source's `db`; None if there is none."""
         if self.one is not None:
             return 0 if db == self.one else None
         return db if 0 <= db < self.count else None
 
     @property
     def limit(self) -> str:
-        """Why there may be no place, as the end of a sentence."""
+        """Why a database may have no counterpart in the cluster, as the end of a sentence."""
         if self.count == 1:
             return "and a cluster has only database 0, unless its nodes have cluster-databases"
         return f"and the cluster has {self.count} (cluster-databases)"
@@ -49,7 +49,7 @@ class Databases:
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """For the reader: a title, what will be done, what to know."""
+    """The plan as shown to the user: a title, what will be done, and the risks."""
 
     title: str
     lines: tuple[str, ...]
@@ -60,10 +60,10 @@ class Restore:
 class Outcome:
     """What was done; counts are of keys.
 
-    `conflicts` holds the first of those that are at both ends; `refused` says why the cluster did not take
-    others (`refused_in` has them with their databases), `libraries` the same of libraries of functions.
-    `others` counts each "key" and "command" of databases that were not asked for. `torn` says where a file
-    was cut off. `closed` are sources that refuse writes since a cut-over.
+    `conflicts` holds the first keys that exist on both sides. `refused` says why the cluster rejected other
+    keys (`refused_in` lists them with their databases), and `libraries` why it rejected function libraries.
+    `others` counts each "key" and "command" in databases that were not requested. `torn` says where a file
+    was truncated. `closed` are the sources that refuse writes after a cut-over.
     """
 
     restored: int = 0
@@ -88,7 +88,7 @@ class Outcome:
 
     @property
     def whole(self) -> bool:
-        """Whether all that was asked for is in the cluster."""
+        """Whether everything requested is in the cluster."""
         return not (self.conflict_count or self.refused or self.libraries or self.torn)
 
     def refuse(self, db: int, key: bytes, why: str) -> None:
@@ -104,7 +104,7 @@ class Outcome:
 def plan_restore(
     manifest: Manifest, snapshot: ClusterSnapshot, existing: Existing, own_keys: int, databases: Databases
 ) -> Restore:
-    """Raises PlanError when the cluster cannot take the backup. `own_keys` are keys of ctl itself in it."""
+    """Raises PlanError if the cluster cannot take the backup. `own_keys` counts ctl's own keys there."""
     check_databases({int(db) for shard in manifest.shards for db in shard.databases}, databases)
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]
@@ -118,7 +118,7 @@ def plan_restore(
 
 
 def absent_users(manifest: Manifest, there: Users) -> Sequence[str]:
-    """A sentence about ACL users whom the cluster of the backup had, and this one has not or otherwise."""
+    """A sentence about ACL users of the backed-up cluster that are missing or different in this one."""
     digests = {name: user_digest(rules) for name, rules in there.items()}
     absent = [name for name, digest in manifest.users.items() if digests.get(name) != digest]
     if not absent:
@@ -127,7 +127,7 @@ def absent_users(manifest: Manifest, there: Users) -> Sequence[str]:
 
 
 def check_databases(filled: set[int], databases: Databases) -> None:
-    """Raises PlanError where the cluster does not have all of them."""
+    """Raises PlanError unless the cluster has all the databases in `filled`."""
     if others := sorted(db for db in filled if databases.goal(db) is None):
         raise PlanError(
             f"there are keys in database {others[0]}, {databases.limit}",
@@ -136,7 +136,7 @@ def check_databases(filled: set[int], databases: Databases) -> None:
 
 
 def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -> int:
-    """The keys that the cluster has. Raises PlanError where it is not well, or not empty and has to be."""
+    """The cluster's key count. Raises PlanError if it is unhealthy, or must be empty and is not."""
     if snapshot.uncovered:
         raise PlanError(f"slots {snapshot.uncovered} have no owner", "`ctl cluster check` says more.")
     for member in snapshot.primaries:

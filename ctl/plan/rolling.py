@@ -1,4 +1,4 @@
-"""Restarts one after the other: in which order, and what stands against it."""
+"""Rolling restarts: their order and their preconditions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ctl.text import count
 
 
 def demand_health(snapshot: ClusterSnapshot, why: str) -> None:
-    """Raises PlanError for a cluster that is not well; `why` is half a sentence."""
+    """Raises PlanError if the cluster is unhealthy; `why` is the first half of the hint."""
     ill = [member for member in snapshot.members if not member.healthy]
     if ill or snapshot.uncovered or not all(view.state_ok for view in snapshot.views):
         what = f"{names(ill, 'does')} not answer, or failed" if ill else "not all slots are served"
@@ -27,13 +27,13 @@ def demand_health(snapshot: ClusterSnapshot, why: str) -> None:
 
 
 def restart_order(snapshot: ClusterSnapshot, named: Sequence[Member]) -> list[Member]:
-    """Those named, or all: replicas first, so that a new version proves itself where no client writes."""
+    """The named nodes, or all. Replicas come first, so a new version is tried where no client writes."""
     chosen = named or snapshot.members
     return [each for each in chosen if not each.is_primary] + [each for each in chosen if each.is_primary]
 
 
 def without_replica(snapshot: ClusterSnapshot, members: Iterable[Member]) -> list[Member]:
-    """Who has slots, and nobody to hand them to."""
+    """The members that own slots but have no replica to hand them to."""
     return [each for each in members if each.line.slots and not snapshot.replicas_of(each.node_id)]
 
 
@@ -43,8 +43,8 @@ def outage(member: Member) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """What nodes are to run: `server`, a command that ctl starts in place of that in `former`, by address;
-    or what is there once a shell has run `command`. `name` and version are empty where they are not known.
+    """The program to upgrade to. Either ctl starts the command `server` instead of the one in `former` (by
+    address), or the shell command `command` restarts the node. `name` is name and version; empty if unknown.
     """
 
     server: tuple[str, ...]
@@ -88,7 +88,7 @@ def plan_upgrade(
 
 
 def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
-    """A sentence about nodes that report the new version already. Their files may be newer all the same."""
+    """A sentence about nodes that already report the new version. Their files may still be newer."""
     same = [member.name for member in upgrade.members if program.name and member.server == program.name]
     if not same:
         return ()
@@ -96,7 +96,7 @@ def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
 
 
 def refuse_mix(snapshot: ClusterSnapshot, program: Program) -> None:
-    """Raises PlanError when the program cannot be in one cluster with what is there, if only for a moment."""
+    """Raises PlanError if the program cannot share a cluster with the current servers, even briefly."""
     there = {member.server for member in snapshot.members if member.server}
     refuse_clash(
         {*there, program.name},
@@ -105,7 +105,7 @@ def refuse_mix(snapshot: ClusterSnapshot, program: Program) -> None:
 
 
 def upgrade_steps(upgrade: Upgrade, program: Program) -> tuple[Step, ...]:
-    """A trial where ctl can start the program, then the restarts."""
+    """A trial if ctl can start the program itself, then the restarts."""
     nodes = tuple(member.node_id for member in upgrade.members)
     trial = [Trial(program.server, program.name, nodes)] if program.server else []
     return (

@@ -1,4 +1,4 @@
-"""One setting for all nodes: what each has now, and why it cannot be set, before anything is."""
+"""Sets directives on all nodes: records their current values, and checks every node before changing any."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def pairs_of(words: Sequence[str]) -> dict[str, str]:
 
 
 def risks_of(current: Mapping[str, Mapping[str, str]], values: Mapping[str, str]) -> tuple[str, ...]:
-    """Sentences."""
+    """The risks of setting `values`, as sentences."""
     password = values.get("requirepass")
     if password is None or all(before.get("requirepass") in ("", password) for before in current.values()):
         return ()
@@ -42,8 +42,8 @@ def plan_set_config(
 ) -> tuple[Configure, ...]:
     """`current` is CONFIG GET by node id. No step when all nodes have the values. Raises PlanError.
 
-    A directive that one node does not know, a node that does not answer, and with `rewrite` one that was
-    started without a file are refused: it is all nodes or none.
+    It is all nodes or none: the plan is refused if a node does not know a directive, does not answer, or
+    (with `rewrite`) was started without a configuration file.
     """
     silent = [member.name for member in snapshot.members if not member.reachable]
     if silent:

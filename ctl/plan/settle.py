@@ -1,7 +1,7 @@
-"""The plan that waits for a cluster that is there already: nothing is sent, all of it has to be well.
+"""The plan that waits for an existing cluster to become healthy. It changes nothing.
 
-Nodes that were just started again find each other within seconds, and until then the cluster refuses
-commands. What will not come by waiting, that there are more nodes than were named, ends it at once.
+Restarted nodes find each other within seconds, and the cluster refuses commands until then. If the cluster
+has more nodes than were named, waiting cannot help, so the plan fails at once.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from ctl.text import count
 
 
 def plan_settle(addresses: Sequence[Address]) -> Plan:
-    """For a cluster of exactly these nodes."""
+    """Waits for a healthy cluster of exactly these nodes."""
     wait = Await("the existing cluster is healthy", tuple(addresses), unsettled)
     return Plan(f"find a cluster of {count(len(addresses), 'node')}", (Stage("find the cluster", (wait,)),))
 

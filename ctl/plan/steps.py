@@ -1,9 +1,8 @@
-"""What a plan is made of, and what happens while one runs.
+"""The parts of a plan, and the events of a running one.
 
-A Plan is a list of stages; the steps of a stage touch different things and may run at the same time, a stage
-starts when the one before is done. A step is either one command for one node (Send) or a condition on the
-whole cluster that must come true (Await). Plans are plain data: they can be shown, compared in tests, and
-thrown away.
+A Plan is a list of stages, each of which starts when the previous one is done. The steps of a stage are
+independent and may run concurrently. A step is either one command for one node (Send) or a condition that the
+whole cluster must reach (Await). Plans are plain data: they can be shown, compared in tests, and thrown away.
 """
 
 from __future__ import annotations
@@ -64,11 +63,11 @@ class Plan:
 
 
 class PlanError(CtlError):
-    """What was asked cannot be planned."""
+    """The request cannot be planned."""
 
 
 class ArgumentError(PlanError):
-    """What was given makes no sense: a node that is none, a slot that is none, a thing named twice."""
+    """An invalid argument: an unknown node, an invalid slot, or something named twice."""
 
     def __init__(self, text: str, hint: str = "") -> None:
         super().__init__(text, hint, status=EXIT_USAGE)
@@ -88,8 +87,8 @@ class StageStarted:
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """A step is not done yet; sent when what is missing changes. With `may_last` for hours, perhaps, and in
-    several lines.
+    """A step is still waiting; sent whenever `missing` changes. With `may_last`, the wait may take hours and
+    `missing` may have several lines.
     """
 
     missing: str
@@ -104,7 +103,7 @@ class StageDone:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """Something the reader should know, a sentence."""
+    """A sentence that the user should see."""
 
     text: str
 
@@ -114,5 +113,5 @@ OnEvent: TypeAlias = Callable[[Event], None]
 
 
 def first_unmet(conditions: Sequence[str | None]) -> str | None:
-    """The first condition that is missing something."""
+    """The message of the first unmet condition; None if all are met."""
     return next((missing for missing in conditions if missing), None)

@@ -1,7 +1,7 @@
-"""Fail-overs as stories: for each replica that was promoted, what led to it and when.
+"""Fail-over timelines: for each promoted replica, what led to the promotion and when.
 
-From the marks that nodes' logs leave, or from what looks at the cluster have shown where nobody can read the
-logs; then a phase is as exact as the looks are frequent.
+They are built from the marks in the nodes' logs. If the logs cannot be read, marks come from polling the
+cluster, and times are only as precise as the polling interval.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _FAILED: tuple[Kind, ...] = ("fail", "fail-heard")
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """`at_ms` after the first one; `text` is what was seen or logged."""
+    """`at_ms` is relative to the first phase; `text` is what was observed or logged."""
 
     name: str
     at_ms: float
@@ -28,7 +28,7 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class Takeover:
-    """`node` was promoted; `began_at_s` is the time of day of the first phase."""
+    """`node` was promoted; `began_at_s` is the wall-clock time of the first phase."""
 
     node: str
     began_at_s: float
@@ -41,7 +41,7 @@ class Takeover:
 
 
 def takeovers(marks: Sequence[Mark], zero_s: float) -> list[Takeover]:
-    """The latest first. Times of marks are milliseconds after `zero_s`, a time of day."""
+    """All fail-overs, latest first. Times of marks are milliseconds after the wall-clock time `zero_s`."""
     ordered = sorted(marks, key=lambda mark: mark.at_ms)
     found = []
     for end in [mark for mark in ordered if mark.kind == "promoted"]:
@@ -58,11 +58,11 @@ def takeovers(marks: Sequence[Mark], zero_s: float) -> list[Takeover]:
 
 
 def _phases(ordered: Sequence[Mark], end: Mark) -> list[tuple[str, Mark]]:
-    """What led to the promotion `end`, that, and what followed from it.
+    """The phases before the promotion `end`, the promotion itself, and what followed.
 
-    A link may have been lost long before, and an election may have failed: of what comes before the node was
-    held for failed the last counts, of what comes after it the first. Who was asked to take over while its
-    link held had a primary that was well: nodes that failed before were others.
+    A link may have been lost long before, and an election may have failed. So the last event counts before
+    the primary was marked FAIL, and the first event counts after it. If the replica was asked to take over
+    while its link was up, its primary was healthy, and earlier failures concern other nodes.
     """
     own = [mark for mark in ordered if mark.node == end.node]
     earlier = max((m.at_ms for m in own if m.kind == "promoted" and m.at_ms < end.at_ms), default=0.0)

@@ -1,4 +1,4 @@
-"""How far a change has got, as the cluster shows it: good for one that another ctl carries out."""
+"""The progress of a change, derived from the cluster's state, so it also works for another ctl's change."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from gossip.slots import SlotSet
 
 @dataclass(frozen=True, slots=True)
 class UnderWay:
-    """A change that was begun: a ctl is `working` on it, or it was stopped. `slots_done` of its `slots` have
-    been moved. When it is undone, `slots` are those that had been moved, and `slots_done` are back. `left_s`
-    goes by the pace since it was first seen.
+    """An unfinished change: a ctl is `working` on it, or it was stopped. `slots_done` of its `slots` have
+    moved. During a rollback, `slots` are those that had moved, and `slots_done` have moved back. `left_s` is
+    estimated from the pace since the change was first seen.
     """
 
     change: Change
@@ -34,7 +34,7 @@ class Progress:
     def of(
         self, name: str, change: Change, snapshot: ClusterSnapshot, at_s: float, *, working: bool, back: bool
     ) -> UnderWay:
-        """`name` stands for this run of `change`; `back` when it is being undone."""
+        """`name` identifies this run of `change`; `back` is set during a rollback."""
         total, moved = change.slot_count, slots_at_target(change, snapshot)
         since_s, had = self._first.setdefault(f"{name} {back}", (at_s, moved))
         if back:
@@ -44,6 +44,6 @@ class Progress:
 
 
 def slots_at_target(change: Change, snapshot: ClusterSnapshot) -> int:
-    """How many of the slots that `change` moves are where it moves them."""
+    """How many of the slots that `change` moves are already on their targets."""
     owned = owners(snapshot)
     return sum(len(move.slots & owned.get(move.target, SlotSet())) for move in change.moves)

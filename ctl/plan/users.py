@@ -1,8 +1,8 @@
-"""ACL users as ACL LIST tells them: what another server understands of them, and which of them nodes share.
+"""ACL users from ACL LIST: which rules another server understands, and which users all nodes share.
 
-Rules are in the words that ACL SETUSER and a `user` line take, passwords as hashes. Since Valkey 9.1 they say
-which databases a user may use, `alldbs` for all. Shoal knows these words and says nothing for all; Redis does
-not know them.
+Rules use the syntax of ACL SETUSER and of `user` lines, with passwords as hashes. Since Valkey 9.1 they list
+the databases that a user may access, or `alldbs`. Shoal understands these rules but omits `alldbs`; Redis
+does not understand them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _WORDS = re.compile(r"\(.*?\)(?= |$)|\S+")
 
 
 def parse_users(lines: Iterable[str]) -> dict[str, str]:
-    """Of ACL LIST, or of a file of users; other lines are passed over."""
+    """Parses ACL LIST or an ACL file; lines that define no user are skipped."""
     words = (line.strip().split(" ", 2) for line in lines)
     return {
         word[1]: word[2] if len(word) > 2 else "" for word in words if word[0] == "user" and len(word) > 1
@@ -29,22 +29,22 @@ def parse_users(lines: Iterable[str]) -> dict[str, str]:
 
 
 def arguments_of(rules: str) -> list[str]:
-    """For ACL SETUSER: a selector is one argument."""
+    """Splits rules into arguments for ACL SETUSER; a selector is one argument."""
     return _WORDS.findall(rules)
 
 
 def understood(text: str, server: str) -> str:
-    """Rules, or a file with them, in words that `server` knows."""
+    """Rules, or an ACL file, without `alldbs` unless `server` is a Valkey that uses it."""
     return text if is_since(server, LIMITS_DATABASES) else _ALL_DATABASES.sub("", text)
 
 
 def limited_by_database(users: Users) -> list[str]:
-    """Who may use some databases alone: see `engines.limits_databases`."""
+    """The users that are restricted to certain databases; see `engines.limits_databases`."""
     return sorted(name for name, rules in users.items() if _LIMITED.search(f" {rules}"))
 
 
 def is_changed(before: str, after: str) -> bool:
-    """Whether passwords, flags or patterns differ: versions write the same commands in different words."""
+    """Whether passwords, flags or patterns differ. Ignores command rules, whose form varies by version."""
     ours, theirs = (
         {
             word

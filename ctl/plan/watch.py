@@ -1,8 +1,8 @@
-"""What has changed between two looks at a cluster: rates from counters, events from states.
+"""What changed between two samples of a cluster: rates from counters, events from states.
 
-A `Sample` is one look. `events` compares two of them and says in sentences what happened between; what
-happens and passes within an interval is not seen. Roles, health, epochs, owners, links and open slots are
-compared by node id, so a node that comes back under another address is still the same.
+`events` compares two `Sample`s and describes in sentences what happened between them. A change that comes and
+goes within one interval is not seen. Roles, health, epochs, owners, links and open slots are compared by node
+id, so a node that returns with another address is still the same node.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ GOOD: tuple[Kind, ...] = ("reachable", "recovered", "joined")
 
 @dataclass(frozen=True, slots=True)
 class Moving:
-    """Slots open between two nodes, and where their keys are now; None where nobody could be asked."""
+    """The slots open between two nodes, and their key counts on each; None if a node could not be asked."""
 
     source_id: str
     target_id: str
@@ -37,10 +37,10 @@ class Moving:
 
 @dataclass(frozen=True)
 class Sample:
-    """One look. `at_s` is the time of day, `clock_s` a clock that never jumps. `silent` says why nobody
-    answered; then `snapshot` is the last one that somebody did. `times` has the calls of each node by how
-    long they took, where that was asked for (`ctl.plan.figures`). `known` are findings that no node tells of:
-    changes that were begun.
+    """One poll of the cluster. `at_s` is wall-clock time, `clock_s` a monotonic clock. `silent` says why no
+    node answered; `snapshot` is then the last successful one. `times` has each node's latency histogram, if
+    it was requested (`ctl.plan.figures`). `known` are findings that do not come from the nodes: unfinished
+    changes.
     """
 
     at_s: float
@@ -59,7 +59,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Happening:
-    """Something that has changed, a sentence without a full stop. `nodes` are ids."""
+    """An event; `text` is a sentence without a full stop, and `nodes` are ids."""
 
     kind: Kind
     text: str
@@ -71,7 +71,7 @@ class Happening:
 
 
 def ops_per_s(before: Sample | None, now: Sample, member: Member) -> float | None:
-    """Commands a second since the sample before; None for a node that was not asked, or started since."""
+    """Commands per second since the previous sample; None if the node was not asked or has restarted."""
     earlier = before.snapshot.member(member.node_id) if before else None
     if before is None or earlier is None or earlier.view is None or member.view is None or now.silent:
         return None
@@ -83,8 +83,8 @@ def ops_per_s(before: Sample | None, now: Sample, member: Member) -> float | Non
 
 
 def lag_bytes(snapshot: ClusterSnapshot, member: Member) -> int | None:
-    """How much of its primary's stream a replica has not received yet. The two were not asked at the very
-    same moment, so on a busy primary some of it is what came between.
+    """How many bytes of its primary's stream a replica has not received yet. The two are not queried at the
+    same instant, so on a busy primary this includes writes made in between.
     """
     primary = snapshot.member(member.line.primary_id or "")
     if primary is None or primary.replication_offset is None or member.replication_offset is None:
@@ -93,7 +93,7 @@ def lag_bytes(snapshot: ClusterSnapshot, member: Member) -> int | None:
 
 
 def events(before: Sample, now: Sample) -> list[Happening]:
-    """In the order in which a reader would tell them: the cluster, its members, their slots."""
+    """The events between two samples, in reading order: the cluster, its members, their slots."""
     if now.silent:
         return [] if before.silent else [Happening("unreachable", f"no node answers: {now.silent}")]
     found = [*_cluster(before, now), *_membership(before, now)]
@@ -161,7 +161,7 @@ def _role(now: Sample, earlier: Member, member: Member) -> Iterator[Happening]:
 
 
 def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
-    """Slots that changed hands, a sentence for each pair of old and new owner."""
+    """Slots that changed owner: one event for each pair of old and new owner."""
     earlier = owners(before.snapshot)
     for new, slots in owners(now.snapshot).items():
         gained = slots - earlier.get(new, SlotSet())
@@ -179,7 +179,7 @@ def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
 
 
 def owners(snapshot: ClusterSnapshot) -> dict[str, SlotSet]:
-    """Slots by owner. Of two claims the larger epoch counts: a node that was away claims what it had."""
+    """Slots by owner. The higher epoch wins a conflict, since a returning node still claims its old slots."""
     owned: dict[str, SlotSet] = {}
     taken = SlotSet()
     for member in sorted(snapshot.primaries, key=lambda member: -member.line.config_epoch):

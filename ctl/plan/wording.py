@@ -1,4 +1,4 @@
-"""Steps of a change in words."""
+"""Human-readable titles for the steps of a change."""
 
 from __future__ import annotations
 
@@ -74,12 +74,12 @@ def step_title(step: Step, roster: Roster) -> str:
 
 
 def shown_value(name: str, value: str) -> str:
-    """A value for eyes: passwords are not."""
+    """A directive's value for display, with passwords masked."""
     return "***" if name.lower() in SECRETS and value else value
 
 
 def few_ranges(slots: SlotSet, limit: int = 4) -> str:
-    """Ranges as operators write them, the first `limit` of them."""
+    """The first `limit` ranges, in the notation that operators use."""
     ranges = slots.ranges()
     text = str(SlotSet.from_ranges(ranges[:limit]))
     return text if len(ranges) <= limit else f"{text} and {len(ranges) - limit} more ranges"

@@ -1,4 +1,4 @@
-"""What `backup`, `restore` and `import` show: the plan, bytes and MB/s meanwhile, the outcome."""
+"""What `backup`, `restore` and `import` show: the plan, progress in bytes and MB/s, and the outcome."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SHOWN_CONFLICTS = 10
 
 @contextmanager
 def transfer_progress(*, quiet: bool) -> Iterator[Callable[[Transfer], None]]:
-    """One line that changes, on a terminal; nothing elsewhere."""
+    """One updating line on a terminal; nothing otherwise."""
     console = stderr()
     if quiet or not console.is_terminal:
         yield lambda _: None
@@ -56,7 +56,7 @@ def transfer_line(event: Transfer) -> str:
 
 
 def print_sources(console: Console, sources: tuple[Source, ...], directory: Path) -> None:
-    """Which node would give which slots."""
+    """Prints which node would provide which slots."""
     console.print(Text(f"back up {plural(len(sources), 'shard')} to {directory}", style="bold"))
     for source in sources:
         view = source.giver.view
@@ -118,7 +118,7 @@ def added_document(added: Added, folder: Path) -> dict[str, Json]:
 
 
 def print_series(console: Console, backups: Sequence[Taken], wrong: Sequence[str], now_s: float) -> None:
-    """A line a backup, the latest last."""
+    """One line per backup, the latest last."""
     rows = [
         [
             Text(each.name),
@@ -136,7 +136,7 @@ def print_series(console: Console, backups: Sequence[Taken], wrong: Sequence[str
 
 
 def state_of_backup(taken: Taken) -> str:
-    """`complete`, `tested`, or what is wrong; and whether its files are elsewhere."""
+    """`complete`, `tested`, or the failure; and whether the backup's files are in a store."""
     record = taken.record
     word = f"damaged: {record.failure}" if record.failure else "tested" if record.tested_at else "complete"
     return f"{word}, in the store" if record.stored else word
@@ -241,8 +241,8 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
 
 
 def left_out_lines(outcome: Outcome) -> list[str]:
-    """What the cluster did not take: keys that are at both ends, then others with the reason; the first by
-    name.
+    """Lists what was not written: keys that exist on both sides, then rejected keys and libraries with the
+    reason. Only the first few of each are named.
     """
     lines = []
     for names, total in (
@@ -257,7 +257,7 @@ def left_out_lines(outcome: Outcome) -> list[str]:
 
 
 def left_out(outcome: Outcome) -> tuple[str, str]:
-    """The same in one line, and what to do about it."""
+    """A one-line summary of `left_out_lines`, and a hint."""
     parts, hints = [], []
     if count := outcome.conflict_count:
         parts.append(f"{plural(count, 'key')} {'was' if count == 1 else 'were'} already there and kept")

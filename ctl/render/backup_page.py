@@ -1,4 +1,4 @@
-"""A backup as a page of HTML: what is in it, and how large each shard is."""
+"""A backup as an HTML page: its contents, and the size of each shard."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What verbs that change a cluster show before and after; `ctl.render.progress` is for the time between."""
+"""What verbs show before and after a change; `ctl.render.progress` covers the time in between."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ctl.render.words import duration, memory, plural, rate
 
 
 def print_plan(console: Console, change: Change) -> None:
-    """The steps with what they cost, and what is at risk."""
+    """Prints the steps with their costs, and the risks."""
     console.print(Text(change.title, style="bold"))
     for number, step in enumerate(change.steps, start=1):
         line = Text(f"{number:>3}  {step_title(step, change.roster)}")
@@ -41,7 +41,7 @@ def cost(keys: int | None, size_bytes: int | None) -> str:
 
 
 def plan_document(change: Change) -> dict[str, Json]:
-    """For --json: the plan as --out writes it, with each step in words, and without passwords."""
+    """For --json: the plan as --out writes it, plus a title for each step, with passwords masked."""
     masked = tuple(map(_masked, change.steps))
     document: dict[str, Json] = dict(to_json(replace(change, steps=masked)))
     del document["checksum"]

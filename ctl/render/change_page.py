@@ -1,4 +1,4 @@
-"""What a change has done, as a page of HTML: the map of slots before and after, its pace, its steps."""
+"""A finished change as an HTML page: the slot map before and after, the pace, and the steps."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STEPS = 200
 def change_page(
     change: Change, direction: str, after: ClusterSnapshot, took_ms: int, told: Sequence[Progress]
 ) -> str:
-    """`direction` is `done` or `rolled back`; `told` is what the run said on its way."""
+    """`direction` is `done` or `rolled back`; `told` are the progress reports of the run."""
     names = {seat.node: seat.address for seat in change.roster.seats}
     names |= {member.node_id: member.name for member in after.members}
     before = {seat.node: seat.slots for seat in change.roster.seats if seat.slots}
@@ -56,7 +56,7 @@ def _first_figures(took_ms: int, told: Sequence[Progress]) -> Html:
 
 
 def _pace(told: Sequence[Progress]) -> Html:
-    """Slots that came between two reports of progress are spread over the time between them."""
+    """Slots moved between two progress reports are spread evenly over that interval."""
     whole_s = told[-1].elapsed_s or 1.0
     step_s = whole_s / STEPS
     rates = [0.0] * STEPS

@@ -1,4 +1,4 @@
-"""A cluster as tables for people."""
+"""A cluster as human-readable tables."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SEVERITY_STYLES = {"error": "red", "warning": "yellow", "info": "cyan"}
 def summary(snapshot: ClusterSnapshot, known: Sequence[Finding] = (), word: Condition | None = None) -> Text:
     """`cluster error · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 6`.
 
-    The `word` follows the gravest finding, `known` ones included, unless it is given.
+    Unless given, `word` is derived from the most serious finding, including the `known` ones.
     """
     alive = [member for member in snapshot.members if not member.failed_by]
     primaries = sum(1 for member in alive if member.is_primary)
@@ -59,11 +59,11 @@ def print_status(
     known: Sequence[Finding] = (),
     word: Condition | None = None,
 ) -> None:
-    """Who serves what: a line a node, replicas below their primary."""
+    """Prints which node serves which slots: one line per node, replicas below their primary."""
     console.print(summary(snapshot, known, word))
     columns = ("Node", "Role", "Slots", "Replica of", "State", "Keys", "Memory")
     rows = [_status_row(snapshot, member) for member in snapshot.members]
-    # Replicas stand below their primary.
+    # "Replica of" can be dropped, since replicas are listed below their primary.
     print_fitting(console, columns, rows, droppable=("Memory", "Keys", "Replica of"))
 
 
@@ -81,7 +81,7 @@ def _status_row(snapshot: ClusterSnapshot, member: Member) -> list[Text]:
 
 
 def print_nodes(console: Console, snapshot: ClusterSnapshot) -> None:
-    """What each node is: ids (whole where there is room), epochs, process and server."""
+    """Prints each node's id (in full if the terminal is wide enough), epoch, process and server."""
     columns = ("Id", "Node", "Role", "Slots", "Epoch", "State", "Pid", "Server")
     id_length = 40 if console.width >= WIDE_COLUMNS else 8
     rows = [_node_row(member, id_length) for member in snapshot.members]
@@ -103,7 +103,7 @@ def _node_row(member: Member, id_length: int) -> list[Text]:
 
 
 def print_costly_keys(console: Console, snapshot: ClusterSnapshot, keys: Sequence[CostlyKey]) -> None:
-    """Which keys cost their nodes most; a cost that a node did not tell is left empty."""
+    """Prints the most expensive keys. A cost that the node did not report is left empty."""
     if not keys:
         console.print("No command touched a key meanwhile.")
         return
@@ -118,7 +118,7 @@ def print_costly_keys(console: Console, snapshot: ClusterSnapshot, keys: Sequenc
 
 
 def print_layout(console: Console, layout: Layout) -> None:
-    """What a creation is about to make."""
+    """Prints the planned layout of a new cluster."""
     rows = []
     for shard in layout.shards:
         primary = str(shard.primary.address)
@@ -132,7 +132,7 @@ def print_layout(console: Console, layout: Layout) -> None:
 
 
 def print_findings(console: Console, findings: Sequence[Finding]) -> None:
-    """Each with the reason why it matters and what to do on lines below."""
+    """Prints each finding, with its explanation and suggested action on the lines below."""
     for finding in findings:
         line = Text(finding.severity, style=f"bold {SEVERITY_STYLES[finding.severity]}")
         console.print(line.append(f"  {one_line(finding.text)}", style="not bold default"))
@@ -145,7 +145,7 @@ def print_findings(console: Console, findings: Sequence[Finding]) -> None:
 def print_fitting(
     console: Console, columns: Sequence[str], rows: Sequence[Sequence[Text]], droppable: Sequence[str] = ()
 ) -> None:
-    """Prints a table without the `droppable` columns that there is no room for, in their order."""
+    """Prints a table, dropping the `droppable` columns in order until it fits the terminal."""
     widths = [max(cell.cell_len for cell in cells) for cells in zip(*rows, strict=True)]
     widths = [max(width, len(column)) for width, column in zip(widths, columns, strict=True)]
     shown = list(columns)
@@ -154,7 +154,7 @@ def print_fitting(
             shown.remove(column)
     table = Table(box=None, padding=(0, GAP, 0, 0), pad_edge=False, header_style="dim")
     for column in shown:
-        # Names are what is copied and pasted, so never broken over two lines.
+        # Users copy and paste names, so names are never wrapped.
         no_wrap = column in ("Node", "Replica of", "Id", "Role")
         justify: Literal["left", "right"] = "right" if column in NUMBERS else "left"
         table.add_column(column, no_wrap=no_wrap, overflow="fold", justify=justify)

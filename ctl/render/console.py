@@ -1,6 +1,6 @@
-"""Where output goes: colours and width of a terminal, plain and unwrapped text for everything else.
+"""Output streams: colours and the real width on a terminal, plain unwrapped text everywhere else.
 
-Nothing that a terminal would obey leaves by here but rich's own colours: see `ctl.text`.
+All terminal control characters are escaped here, except rich's own colour codes: see `ctl.text`.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ def stderr() -> Console:
 
 
 def _console(terminal: bool, *, stderr: bool) -> Console:
-    from ctl.render.terminal import CleanConsole  # with rich, which a verb that only says lines does without
+    from ctl.render.terminal import CleanConsole  # imports rich, which verbs that only use `say` do not need
 
-    # The width is what a table may take, not what it takes: in a pipe no cell is ever cut.
+    # The width is only an upper limit for tables. In a pipe it is huge, so that no cell is ever cut.
     return CleanConsole(
         stderr=stderr, highlight=False, emoji=False, markup=False, width=None if terminal else PIPE_WIDTH
     )

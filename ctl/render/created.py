@@ -1,7 +1,7 @@
-"""What `ctl cluster create` shows: the layout before, the cluster and how to use it after.
+"""What `ctl cluster create` shows: the layout beforehand, then the cluster and how to use it.
 
-A creation ends when all is well, so that is what it says, whatever `check` thinks of the shape that was asked
-for.
+Creation ends only when the cluster is healthy, so the status is always `ok`, even if `check` would warn about
+the requested shape.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ctl.snapshot import ClusterSnapshot
 
 
 def show_layout(layout: Layout) -> None:
-    """To stderr: what is about to be made is a question, not the answer."""
+    """Prints to stderr, because the layout is part of the confirmation prompt, not of the result."""
     print_layout(stderr(), layout)
 
 
@@ -38,8 +38,8 @@ def show_local(
     named: bool,
     as_json: bool,
 ) -> None:
-    """`named`: --dir was given, and whoever removes the cluster has to give it too. `options` are those
-    that redis-cli needs for this cluster.
+    """`named`: --dir was given, so `destroy` needs it too. `options` are the options that redis-cli needs for
+    this cluster.
     """
     if as_json:
         say(machine.text({**machine.cluster(snapshot), "directory": str(directory), "notes": notes}))

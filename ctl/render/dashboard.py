@@ -1,7 +1,7 @@
-"""What the page is told: documents as server-sent events. The page makes text of names, never markup.
+"""The documents sent to the page as server-sent events. The page shows names as text, never as markup.
 
-`start` is what a page has missed that has just been opened. `look` comes at each look, `closer` when there
-was a closer one, `failovers` when one more is known. Times of day are in seconds.
+`start` has the history that a newly opened page has missed. `look` is sent for each sample, `closer` after
+each inspection, and `failovers` when a new fail-over is known. Wall-clock times are in seconds.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def start(
     happened: Iterable[tuple[float, Happening]],
     history: Sequence[tuple[float, Mapping[str, Figures]]],
 ) -> dict[str, Json]:
-    """`history` by node and figure, in columns as long as `at_s`."""
+    """`history` is sent by node and figure, in columns of the same length as `at_s`."""
     nodes = dict.fromkeys(node_id for _, figures in history for node_id in figures)
     columns: dict[str, Json] = {
         node_id: {
@@ -64,7 +64,7 @@ def look(
     under_way: Sequence[UnderWay],
     trouble: str,
 ) -> dict[str, Json]:
-    """As `ctl cluster watch --json` tells it, and more. `trouble` is with the journals of changes."""
+    """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals."""
     return {
         **document(before, now, happened),
         "at_s": now.at_s,
@@ -85,9 +85,9 @@ def closer(
     *,
     moving: bool,
 ) -> dict[str, Json]:
-    """What `check` and `doctor` find, and where load and memory are. While slots are `moving`, what comes and
-    goes with that is left out. Warnings of `doctor` alone are `advice`: the cluster is well, and could be set
-    better.
+    """The findings of `check` and `doctor`, and where load and memory are. While slots are `moving`, the
+    transient findings that this causes are left out. Warnings that only `doctor` gives are `advice`: the
+    cluster is healthy, but could be configured better.
     """
     found = {(each.code, each.text): each for each in check(examination.inspection)}
     checked = frozenset(found)

@@ -18,14 +18,14 @@ from ctl.render.terminal import warn
 
 
 def print_plan(console: Console, drill: Drill) -> None:
-    """What is about to be done, and what is to be feared."""
+    """Prints what is about to be done, and the risks."""
     console.print(Text(drill.title, style="bold"))
     for risk in drill.risks:
         warn(console, risk)
 
 
 def print_report(console: Console, report: Report) -> None:
-    """The verdict last: a terminal shows the end."""
+    """Prints the verdict last, since a terminal shows the end of the output."""
     console.print(Text(heading(report), style="bold"))
     for section in reversed(sections(report)):
         style = "bold red" if section.title.endswith("FAILED") else "bold"
@@ -75,7 +75,7 @@ def document(report: Report) -> dict[str, Json]:
 
 
 def page(report: Report, path: Path) -> str:
-    """The text of a page: HTML for a name that ends so, else Markdown."""
+    """The report as HTML if `path` ends in .html or .htm, otherwise as Markdown."""
     if path.suffix.lower() in (".html", ".htm"):
         return drill_page(report)
     return "\n".join([f"# {heading(report)}", *map(_markdown, sections(report)), ""])

@@ -1,4 +1,4 @@
-"""A drill as a page of HTML: the verdict, its phases, each shard's writes with their gap, then all tables."""
+"""A drill as an HTML page: the verdict, the phases, each shard's writes and their gap, then all tables."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _APART = (HEALED, "all is well again")
 
 
 def drill_page(report: Report) -> str:
-    """One file without references to others."""
+    """One self-contained file."""
     verdict, *rest = sections(report)
     parts = [*_section(verdict, verdict_word(report)), _first_figures(report)]
     if len(report.milestones) > 1 and report.drill.kind != "restart-rolling":
@@ -51,7 +51,7 @@ def _first_figures(report: Report) -> Html:
 
 
 def _phases(report: Report) -> Html:
-    """Each from the one before it. The healing stands apart: it comes when the drill wants it."""
+    """Each phase starts where the previous one ended. Healing is left out, since the drill decides when."""
     reached = [each for each in report.milestones if each.name not in _APART]
     told, before_ms = [], 0.0
     for each in reached[1:]:
@@ -62,7 +62,7 @@ def _phases(report: Report) -> Html:
 
 
 def _shards(report: Report) -> Iterator[Html]:
-    """The same scales for all, so that they can be compared."""
+    """All shards use the same scales, so that they can be compared."""
     most = max(value for pace in report.paces for value in pace.per_s)
     slowest = max(value for pace in report.paces for value in pace.slowest_ms)
     outages = {(each.shard, each.clients): each for each in report.outages}

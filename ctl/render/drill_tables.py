@@ -1,4 +1,4 @@
-"""A drill's report as sections of sentences and tables: what the terminal and the pages show alike."""
+"""A drill's report as sections of sentences and tables, shared by the terminal output and the pages."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from ctl.render.words import plural
 
 LISTED_MAX = 20
 MARKS_MAX = 60
-# Of little use to whoever reads for the first time; --json has them.
+# Of little use on a first reading; --json has them.
 _DETAILS = frozenset(("report", "ready", "unable", "switch"))
-# In a rolling restart every step has its fail-over, so what such a one is made of would hide the steps.
+# Every step of a rolling restart has its own fail-over, whose details would hide the steps.
 _STEPS = frozenset(("fault", "step", "promoted", "synced", "fail", "gap", "well"))
 
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """`rows` have as many cells as `headings`; `sentences` stand before them."""
+    """`rows` have as many cells as `headings`; `sentences` are shown before the table."""
 
     title: str
     headings: tuple[str, ...] = ()
@@ -32,7 +32,7 @@ def verdict_word(report: Report) -> str:
 
 
 def sections(report: Report) -> list[Section]:
-    """In the order in which a reader asks: how did it end, what happened, whom did it hurt."""
+    """In the order of a reader's questions: how did it end, what happened, who was affected."""
     return [
         _verdict(report),
         *([] if report.drill.kind == "restart-rolling" else [_milestones(report)]),  # each step has its own

@@ -18,7 +18,7 @@ SHOWN_COLLISIONS = 20
 
 
 def print_diagnosis(console: Console, diagnosis: Diagnosis, snapshot: ClusterSnapshot) -> None:
-    """Steps in their order, then risks, colliding keys, and what is left."""
+    """Prints the steps in order, then risks, duplicated keys, and what is not repaired."""
     change = diagnosis.change
     for number, step in enumerate(change.steps, start=1):
         console.print(Text(f"{number:>3}  {step_title(step, change.roster)}"))

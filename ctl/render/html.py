@@ -1,7 +1,7 @@
-"""Pages that are one file: a style, tables and charts without any reference to elsewhere, fit for a ticket.
+"""Self-contained HTML pages with style, tables and charts, suitable for attaching to a ticket.
 
-Charts are SVG that is stretched to the width there is; words stand beside them as text, so that they can be
-read on a telephone too. Every word that is passed in is text, never markup, but for what `Html` says.
+Charts are SVG, stretched to the available width. Their labels are HTML text outside the SVG, so that they are
+readable on a phone too. Every string that is passed in is escaped, unless its type is `Html`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ctl.render.words import plural
 from gossip.slots import SLOT_COUNT, SlotSet
 
 Html = NewType("Html", str)
-"""Markup that was made here."""
+"""Markup built by this module."""
 
 WIDTH = 1000.0
 HEIGHT = 60.0
@@ -23,7 +23,7 @@ _STYLE = (files("ctl.render") / "page" / "report.css").read_text()
 
 
 def page(title: str, parts: Iterable[Html]) -> str:
-    """A whole file."""
+    """A complete HTML document."""
     body = "\n".join(parts)
     return (
         f'<!doctype html>\n<html lang="en"><head><meta charset="utf-8"><title>{escape(title)}</title>\n'
@@ -52,13 +52,13 @@ def _row(tag: str, cells: Iterable[str]) -> str:
 
 
 def figures(told: Iterable[tuple[str, str]]) -> Html:
-    """What is to be seen first: (name, value)."""
+    """The headline figures, from (name, value) pairs."""
     parts = (f"<div><dt>{escape(name)}</dt><dd>{escape(value)}</dd></div>" for name, value in told)
     return Html(f'<dl class="figures">{"".join(parts)}</dl>')
 
 
 def phases(told: Sequence[tuple[str, float, float, str]]) -> Html:
-    """Steps below each other, each as (name, begin, end, words), drawn on one scale that begins at 0."""
+    """One bar per row, each from (name, begin, end, label), on a shared scale that starts at 0."""
     whole = max((end for _, _, end, _ in told), default=0) or 1
     lines = []
     for name, begin, end, words in told:
@@ -85,7 +85,7 @@ def area(values: Sequence[float], most: float, shapes: Iterable[Html] = ()) -> H
 
 
 def curve(values: Sequence[float], most: float) -> Html:
-    """A line through the middles of steps; it is broken where a value is 0."""
+    """A line through the middle of each step, with gaps where a value is 0."""
     width = WIDTH / max(1, len(values))
     points, drawing = [], False
     for at, value in enumerate(values):
@@ -96,7 +96,7 @@ def curve(values: Sequence[float], most: float) -> Html:
 
 
 def band(begin: float, end: float) -> Html:
-    """A marked time, as shares of the whole width."""
+    """A highlighted time span; `begin` and `end` are fractions of the width."""
     left, right = (WIDTH * min(1, max(0, share)) for share in (begin, end))
     return Html(f'<rect class="gap" x="{left:.1f}" y="0" width="{right - left:.1f}" height="{HEIGHT}"/>')
 
@@ -107,7 +107,7 @@ def moment(at: float) -> Html:
 
 
 def scale(*words: str) -> Html:
-    """What stands below a chart, from its left to its right."""
+    """The labels below a chart, from left to right."""
     return Html(f'<div class="scale">{"".join(f"<span>{escape(word)}</span>" for word in words)}</div>')
 
 
@@ -122,7 +122,7 @@ def _svg(kind: str, inner: str) -> Html:
 
 
 def slots(owned: Mapping[str, SlotSet], names: Mapping[str, str]) -> Html:
-    """All slots as one band, and below it whose they are. A node has the same colour in every band."""
+    """All slots as one band, with a legend of owners below. A node has the same colour in every band."""
     ids = sorted(names)
     shapes, legend = [], []
     for node, own in owned.items():

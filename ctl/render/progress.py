@@ -1,4 +1,4 @@
-"""What a long step is doing, on a terminal; nothing anywhere else."""
+"""Progress of long steps: a live display on a terminal, only occasional lines elsewhere."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ REMIND_EVERY_S = 30.0
 
 @contextmanager
 def progress(*, quiet: bool) -> Iterator[OnChangeEvent]:
-    """A line for each stage done, and for the one that runs a spinner with what it waits for or has moved.
+    """Prints a line for each finished stage, and a spinner with the current stage's wait or progress.
 
-    Notes are printed in any case. `quiet` is for --json.
+    Notes are printed even without a terminal. `quiet` is for --json.
     """
     console = stderr()
     if quiet:
@@ -55,7 +55,7 @@ def progress(*, quiet: bool) -> Iterator[OnChangeEvent]:
 
 
 def _lines(console: Console) -> OnChangeEvent:
-    """For a file or a pipe: notes, and now and then what is waited for, where that may last."""
+    """For a file or a pipe: prints notes, and an occasional reminder during long waits."""
     told, at_s = "", -REMIND_EVERY_S
 
     def is_due(text: str) -> bool:
@@ -74,7 +74,7 @@ def _lines(console: Console) -> OnChangeEvent:
 
 @contextmanager
 def noting(*, quiet: bool) -> Iterator[tuple[OnChangeEvent, list[str]]]:
-    """Progress, and the notes that come up, for the JSON form."""
+    """Like `progress`, but also collects the notes, for the JSON form."""
     notes: list[str] = []
     with progress(quiet=quiet) as on_event:
 

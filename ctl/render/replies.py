@@ -10,7 +10,7 @@ from ctl.render.machine import Json
 
 @runtime_checkable
 class ErrorText(Protocol):
-    """An error reply: what has a text."""
+    """An error reply: any object with a `text`."""
 
     text: str
 

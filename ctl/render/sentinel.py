@@ -18,7 +18,7 @@ from ctl.render.words import health, memory, plural, state_of
 from ctl.sentinels import SentinelSnapshot, SentinelView, address_of
 from ctl.snapshot import Member
 
-# What a member of a cluster has, and a server of its own has not.
+# Fields that apply to a cluster member but not to a standalone server.
 OF_CLUSTERS = frozenset(
     (
         "id", "bus_port", "hostname", "primary_id", "slots", "slot_count", "migrating", "importing",
@@ -28,12 +28,12 @@ OF_CLUSTERS = frozenset(
 
 
 def is_well(snapshot: SentinelSnapshot) -> bool:
-    """Whether clients are served, and would be after a failure of the primary."""
+    """Whether clients are served now, and still would be after a failure of the primary."""
     return snapshot.primary.healthy and not any(view.quorum_problem for view in snapshot.sentinels)
 
 
 def condition(snapshot: SentinelSnapshot) -> Condition:
-    """By the gravest finding, as for a cluster."""
+    """The condition according to the most serious finding, as for a cluster."""
     return worst(check(snapshot)) if is_well(snapshot) else "fail"
 
 

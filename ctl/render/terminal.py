@@ -1,4 +1,4 @@
-"""The rich console that all output of rich goes through, without what a terminal would obey."""
+"""The console for all of rich's output; it escapes terminal control characters."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class CleanConsole(Console):
 
 
 def warn(console: Console, text: str) -> None:
-    """A line, or several below each other, behind a mark."""
+    """Prints a warning after a `!` mark, wrapped and indented if it is long."""
     lines = Text(text, style="yellow").wrap(console, max(console.width - 5, 10))
     for number, line in enumerate(lines):
         line.rstrip()

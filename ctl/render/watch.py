@@ -1,8 +1,7 @@
-"""The live view of a cluster: on a terminal a screen, elsewhere a line a change or a document a sample.
+"""The live view of a cluster: a screen on a terminal, otherwise a line per event or a document per sample.
 
-The screen never scrolls. From the top: the state, totals, the map of slots as one line in which each
-primary's letter stands for its share, what is being moved, the nodes, and in the rows that are left the
-latest events.
+The screen never scrolls. From the top it shows the state, totals, the slot map as one line with a letter for
+each primary's share, moves in progress, the nodes, and the latest events in the remaining rows.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ OPEN = "↔"
 
 
 class Screen:
-    """Draws samples over each other. Used as a context manager, which gives the terminal back."""
+    """Redraws the screen for each sample. Use it as a context manager, which restores the terminal."""
 
     def __init__(self, console: Console, *, interval_s: float) -> None:
         self._console = console
@@ -119,8 +118,8 @@ def _totals(before: Sample | None, now: Sample, interval_s: float) -> Text:
 
 
 def slot_bar(snapshot: ClusterSnapshot, letters: dict[str, str], width: int) -> Text:
-    """The 16384 slots in `width` cells: the letter of who has most of a cell's slots, `↔` where one of them
-    is open, `·` where one has no owner.
+    """The 16384 slots in `width` cells. A cell shows the letter of the node that owns most of its slots, `↔`
+    if any of them is open, or `·` if any has no owner.
     """
     owner: list[Member | None] = [None] * SLOT_COUNT
     opened = set()
@@ -164,7 +163,7 @@ def _moving(now: Sample, each: Moving) -> Text:
 
 
 def _chosen(members: Sequence[Member], room: int) -> tuple[list[Member], int]:
-    """As many as there is room for: those that are not well first, then primaries; in their usual order."""
+    """At most `room` members, in their usual order. Unhealthy ones have priority, then primaries."""
     if len(members) <= room:
         return list(members), 0
     room = max(1, room - 1)
@@ -184,7 +183,7 @@ def _table(
         columns += ["Epoch", "Server"]
     rows = [_cells(before, now, member, letters) for member in members]
     widths = {column: max([len(column), *(row[column].cell_len for row in rows)]) for column in columns}
-    # What a state has to say is longest where something is wrong: it is cut, not the numbers.
+    # The state is longest when something is wrong; truncate it rather than the numbers.
     others = sum(widths.values()) - widths["State"] + len(columns) - 1
     widths["State"] = max(len("State"), min(widths["State"], width - others))
     for column in columns:
@@ -239,7 +238,7 @@ def _event(at_s: float, each: Happening) -> Text:
 
 
 def print_event(console: Console, at_s: float, each: Happening) -> None:
-    """A line, for logs and pipes."""
+    """Prints an event as one line, for logs and pipes."""
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(at_s))
     console.print(Text(f"{stamp}  {each.kind:<11}  {each.text}"), soft_wrap=True)
 
@@ -252,7 +251,7 @@ def print_start(console: Console, now: Sample) -> None:
 
 
 def document(before: Sample | None, now: Sample, happened: Sequence[Happening]) -> dict[str, Json]:
-    """One sample for machines."""
+    """One sample as a JSON document."""
     nodes: list[Json] = []
     for member in now.snapshot.members:
         rate = ops_per_s(before, now, member)

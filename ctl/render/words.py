@@ -1,4 +1,4 @@
-"""The words for things, the same in tables and in JSON."""
+"""Wording shared by tables and JSON."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def state_of(member: Member) -> str:
 
 
 def primary_of(snapshot: ClusterSnapshot, member: Member) -> str:
-    """The address of a replica's primary; its id where nobody knows it, empty for a primary."""
+    """The address of a replica's primary, or its id if it is unknown; empty for a primary."""
     if member.line.primary_id is None:
         return ""
     primary = snapshot.member(member.line.primary_id)
@@ -39,7 +39,7 @@ def primary_of(snapshot: ClusterSnapshot, member: Member) -> str:
 
 
 def memory(byte_count: int | None) -> str:
-    """`912K`, `1.5M`: as INFO's human readable fields."""
+    """`912K`, `1.5M`: like INFO's human-readable fields."""
     if byte_count is None:
         return ""
     size = float(byte_count)

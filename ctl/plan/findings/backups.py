@@ -1,4 +1,4 @@
-"""How old the last good backup is, which nodes know when a schedule has told them."""
+"""The age of the last good backup, which nodes know if a backup schedule has reported it to them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def old_backup(inspection: Inspection) -> Iterator[Finding]:
 
 
 def no_backup(inspection: Inspection) -> Iterator[Finding]:
-    """Only nodes of ours can know of any."""
+    """Applies only if there are Shoal nodes, since other servers know nothing about backups."""
     snapshot = inspection.snapshot
     if snapshot.last_backup is None and any(view.info.get("shoal_version") for view in snapshot.views):
         yield Finding(

@@ -1,4 +1,4 @@
-"""Copies: nodes that were started from another node's files while that one lives."""
+"""Copies: nodes that were started from another node's files while the original is still running."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Drift: what should be the same on all nodes and is not.
+"""Drift: what should be the same on all nodes but is not.
 
-Configuration is compared between servers of one name and version, since defaults differ between others, and
-without what is a node's own: where it listens, its files, how it is announced. Functions and users are
-compared between all nodes that have such commands.
+Configuration is compared only between servers of the same name and version, since defaults differ otherwise.
+Node-specific directives are left out: where a node listens, its files, and how it is announced. Functions and
+users are compared between all nodes that have the commands for them.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ LONGEST_VALUE = 40
 
 
 def config_drift(inspection: Inspection) -> Iterator[Finding]:
-    """One finding a directive."""
+    """One finding per directive."""
     for group in _kinds(inspection):
         configs = {member: config for member in group if (config := inspection.facts_of(member).config)}
         for directive in sorted({name for config in configs.values() for name in config}):
@@ -48,7 +48,7 @@ def config_drift(inspection: Inspection) -> Iterator[Finding]:
 
 
 def _kinds(inspection: Inspection) -> list[list[Member]]:
-    """Answering members by the name and version of their servers."""
+    """Reachable members, grouped by server name and version."""
     kinds: dict[tuple[str, str], list[Member]] = {}
     for member in inspection.snapshot.members:
         if member.view is not None:
@@ -128,7 +128,7 @@ def _difference(missing: list[Member], odd: list[Member]) -> str:
 def _drift(
     inspection: Inspection, pick: Callable[[NodeFacts], Mapping[str, str] | None]
 ) -> Iterator[tuple[str, list[Member], list[Member]]]:
-    """(name, members that lack it, members that have another one) for each name that is not the same."""
+    """(name, members that lack it, members with another definition) for each name that differs."""
     told = {
         member: named
         for member in inspection.snapshot.members

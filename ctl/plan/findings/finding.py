@@ -1,4 +1,4 @@
-"""What a finding is, and the words that all of them use."""
+"""The `Finding` type, and wording shared by all findings."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ FIX = "ctl cluster fix"
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`code` is stable, for scripts. `text` says what is, `explanation` why it matters, and `action` what to
-    do: a command, or a sentence where no command alone will do; empty where there is nothing to do.
+    """`code` is stable, for scripts. `text` states the problem, and `explanation` why it matters. `action` is
+    a command, or a sentence if no single command will do; it is empty if there is nothing to do.
 
-    `nodes` are the ids of those concerned, `slots` the slots.
+    `nodes` (ids) and `slots` are the affected ones.
     """
 
     severity: Severity
@@ -46,7 +46,7 @@ class Check(Protocol):
 
 
 def shortened(slots: SlotSet, limit: int = 6) -> str:
-    """Ranges as operators write them, the first `limit` of them."""
+    """The first `limit` ranges, in the notation that operators use."""
     ranges = slots.ranges()
     text = str(SlotSet.from_ranges(ranges[:limit]))
     return text if len(ranges) <= limit else f"{text} and {len(ranges) - limit} more ranges"
@@ -57,10 +57,10 @@ def role(member: Member) -> str:
 
 
 def names(members: Iterable[Member], verb: str = "", limit: int = 6) -> str:
-    """As `ctl.text.listed`."""
+    """Like `ctl.text.listed`, for the members' names."""
     return listed([member.name for member in members], verb, limit)
 
 
 def a(noun: str) -> str:
-    """With its article: `a reshard`, `an upgrade`."""
+    """The noun with its indefinite article: `a reshard`, `an upgrade`."""
     return f"{'an' if noun[0] in 'aeiou' else 'a'} {noun}"

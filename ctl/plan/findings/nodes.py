@@ -58,7 +58,7 @@ def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
 
 
 def _if_failed(snapshot: ClusterSnapshot, member: Member) -> tuple[str, str]:
-    """Why it matters, and what to do."""
+    """The explanation and the action for a failed member."""
     forget = f"{FIX} --forget {member.name}"
     if not member.line.slots:
         return "It serves no slots.", f"Restart it, or remove it for good: {forget}"
@@ -81,7 +81,7 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member) -> tuple[str, str]:
 
 
 def refused_addresses(inspection: Inspection) -> Iterator[Finding]:
-    """Seeds that did not answer and that no view tells us about: a local cluster's record names them all."""
+    """Unreachable seeds that are in no view. For a local cluster, every node in its record is a seed."""
     snapshot = inspection.snapshot
     known = {member.address for member in snapshot.members}
     for address, reason in snapshot.unreachable.items():
@@ -153,15 +153,15 @@ def membership(inspection: Inspection) -> Iterator[Finding]:
 
 
 def strangers(snapshot: ClusterSnapshot, view: NodeView) -> list[Member]:
-    """Members that this view misses."""
+    """Members that this view does not know."""
     known = {line.node_id for line in view.lines if not line.in_handshake}
     return [member for member in snapshot.members if member.node_id not in known]
 
 
 def moved(snapshot: ClusterSnapshot, view: NodeView) -> list[Member]:
-    """Members that answer where this view does not look for them, nor they say that they are.
+    """Members whose address in this view is neither the one they answered on nor the one they report.
 
-    Some do not know their own address.
+    Both are compared, because some nodes do not know their own address.
     """
     found = []
     for line in view.others:
@@ -175,7 +175,7 @@ def moved(snapshot: ClusterSnapshot, view: NodeView) -> list[Member]:
 
 
 def _unlinked(view: NodeView, answering: set[str]) -> list[str]:
-    """Peers without a link; those that do not answer ctl either are a finding of their own."""
+    """Peers without a link. Peers that do not answer ctl either get a separate finding."""
     down = (line for line in view.others if not line.link_up and line.node_id in answering)
     return [str(line.address) for line in down if not (line.failed or line.suspected or line.in_handshake)]
 

@@ -1,7 +1,8 @@
 """Placement: what the loss of one host, or of one availability zone, would cost.
 
-Two things can be lost with a place: slots, when a primary and all its replicas are there; and the majority,
-when at least half of the primaries are, since then nobody is left to promote the replicas elsewhere.
+Losing a host or zone can cost two things. Slots are lost if a primary and all its replicas are there. The
+majority is lost if at least half of the primaries are there, and then the replicas elsewhere cannot be
+elected.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ def shared_hosts(inspection: Inspection) -> Iterator[Finding]:
 
 
 def shared_zones(inspection: Inspection) -> Iterator[Finding]:
-    """Where nodes tell their zone; one that does not is taken to stand alone."""
+    """Applies if nodes report their zones; a node that reports none is assumed to be in a zone of its own."""
     zones = {member.node_id: inspection.zone_of(member) for member in inspection.snapshot.members}
     if any(zones.values()):
         yield from _places(inspection, "zone", lambda member: zones[member.node_id])

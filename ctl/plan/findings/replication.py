@@ -1,4 +1,4 @@
-"""Replication: that every shard has a replica, and that it is in step."""
+"""Replication: whether every shard has a replica, and whether that replica is in sync."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def _since(replica: Member) -> str:
 
 
 def replica_lag(inspection: Inspection) -> Iterator[Finding]:
-    """As the primary counts it, in one reply: its own offset against what each replica has acknowledged."""
+    """Uses only the primary's INFO: its own offset against the offset that each replica has acknowledged."""
     for primary in inspection.snapshot.primaries:
         if primary.view is None:
             continue
@@ -79,7 +79,7 @@ def _lagging(
 
 
 def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
-    """Where replies to writes wait for replicas, and too few of them acknowledge."""
+    """Primaries whose replies to writes wait for replicas, but too few replicas acknowledge."""
     for primary in inspection.snapshot.primaries:
         state = confirmation(primary)
         if state == "refusing" and primary.line.slots:

@@ -1,4 +1,4 @@
-"""Slots: that each has one owner, that all nodes agree on it, and that keys are where they belong."""
+"""Slots: whether each has one owner, all nodes agree on it, and keys are where they belong."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def disputed_slots(inspection: Inspection) -> Iterator[Finding]:
 
 
 def map_disagreement(inspection: Inspection) -> Iterator[Finding]:
-    """Each node's map against the one that most nodes have."""
+    """Compares each node's slot map with the one that most nodes have."""
     snapshot = inspection.snapshot
     maps = {view.address: frozenset(view.owners().items()) for view in snapshot.views}
     if len(set(maps.values())) < 2:
@@ -91,7 +91,7 @@ def epochs(inspection: Inspection) -> Iterator[Finding]:
 
 
 def colliding(inspection: Inspection) -> list[list[Member]]:
-    """Groups of primaries with slots that have one epoch."""
+    """Groups of primaries with slots that share a config epoch."""
     by_epoch: dict[int, list[Member]] = {}
     for member in inspection.voters:
         by_epoch.setdefault(member.line.config_epoch, []).append(member)
@@ -99,7 +99,7 @@ def colliding(inspection: Inspection) -> list[list[Member]]:
 
 
 def open_slots(inspection: Inspection) -> Iterator[Finding]:
-    """One finding for each way between two nodes, whichever of them knows of it."""
+    """Reports open slots by source and target, even if only one of the two has them open."""
     ways: dict[tuple[str, str], tuple[set[int], set[int]]] = {}
     for member in inspection.snapshot.members:
         for slot, other in member.line.migrating.items():
@@ -147,7 +147,7 @@ def _open(
 
 
 def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
-    """Keys in a slot that another node owns, where no move explains them."""
+    """Keys in a slot that another node owns, with no open move to explain them."""
     for member, by_slot in strays(inspection).items():
         slots = SlotSet(by_slot)
         owners = dict.fromkeys(owner for slot in slots if (owner := inspection.owner(slot)))
@@ -164,7 +164,7 @@ def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
 
 
 def strays(inspection: Inspection) -> dict[Member, dict[int, int]]:
-    """Keys by slot, of slots that the member does not own, has not open, and that somebody else owns."""
+    """Each primary's key counts for slots that another node owns and that are not open anywhere."""
     found: dict[Member, dict[int, int]] = {}
     opened = open_anywhere(inspection)
     for member in inspection.snapshot.primaries:
@@ -184,8 +184,8 @@ def open_anywhere(inspection: Inspection) -> set[int]:
 
 
 def migrations(inspection: Inspection) -> Iterator[Finding]:
-    """Atomic migrations that have not ended, told by either end. A replica of the target knows of one
-    too, but not whose slots they are.
+    """Unfinished atomic migrations, as reported by either end. Replicas are skipped: a replica of the target
+    knows of the migration too, but not whose slots they are.
     """
     told: set[str] = set()
     for view in (view for view in inspection.snapshot.views if view.myself.is_primary):

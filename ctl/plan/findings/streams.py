@@ -1,8 +1,8 @@
 """Replicas that could not apply what their primaries sent.
 
-A node of Shoal stops there, says so in INFO (`master_stream_error`) and copies all data anew. redis-server
-and Valkey go on with the next command. All that they tell is how many have failed since their start or CONFIG
-RESETSTAT (`unexpected_error_replies`).
+A Shoal replica stops at such a command, reports it in INFO (`master_stream_error`) and does a full sync.
+redis-server and Valkey continue with the next command. They report only the number of failures since their
+start or CONFIG RESETSTAT (`unexpected_error_replies`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _OF_DATABASES = ("DB index", "cluster mode")
 
 
 def stream_error(replica: Member) -> str:
-    """Which command of its primary a replica cannot apply, and why; empty while it can."""
+    """Which of its primary's commands a replica cannot apply, and why; empty if there is none."""
     return replica.view.info.get("master_stream_error", "") if replica.view else ""
 
 

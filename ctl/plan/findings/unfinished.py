@@ -1,4 +1,4 @@
-"""A change that ctl began and did not end."""
+"""Findings about a change that ctl started but did not finish."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _go_on(program: str = "ctl cluster") -> str:
 
 
 def begun(change: Change, program: str = "ctl cluster", *, under_way: bool, rests: bool = False) -> Finding:
-    """By its journal; `under_way`: a ctl of this machine is at it now, `rests`: it has waited for clients."""
+    """For a change with a journal. `under_way`: a local ctl is running it. `rests`: it waited for clients."""
     if rests and not under_way:
         return Finding(
             "warning",
@@ -38,7 +38,7 @@ def begun(change: Change, program: str = "ctl cluster", *, under_way: bool, rest
 
 
 def left_open(snapshot: ClusterSnapshot) -> list[Finding]:
-    """By the slots that are open, where there is no journal."""
+    """A finding for the open slots, used when there is no journal."""
     at = [member for member in snapshot.members if member.line.migrating or member.line.importing]
     slots = SlotSet(slot for member in at for slot in (*member.line.migrating, *member.line.importing))
     if not slots:

@@ -1,8 +1,8 @@
 """What is wrong with a primary, its replicas and their sentinels; and whether the servers are fit for
 production.
 
-Severities and findings are those of `ctl.plan.check`. What is said of replication and of each server is found
-by the functions for clusters; their commands are put into words for servers that are in none.
+Severities and findings are those of `ctl.plan.check`. Replication and the individual servers are checked by
+the functions for clusters, and the commands that those suggest are reworded for standalone servers.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ctl.snapshot import Member
 
 Look: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
 
-# The settings that make sentinels decide differently, by their names in SENTINEL MASTER and SENTINEL SET.
+# The settings that affect a sentinel's decisions, named as in SENTINEL MASTER and SENTINEL SET.
 SETTINGS = ("quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs")
 SENTINELS_WANTED = 3
 _SET = re.compile(r"ctl cluster set-config (.+)")
@@ -31,12 +31,12 @@ _CALL = re.compile(r"ctl cluster call (?:--node \S+ )?")
 
 
 def check(snapshot: SentinelSnapshot) -> list[Finding]:
-    """All findings, gravest first."""
+    """All findings, most serious first."""
     return _sorted(chain(*(look(snapshot) for look in CHECKS), _of_replication(snapshot)))
 
 
 def diagnose(snapshot: SentinelSnapshot, examination: Examination) -> list[Finding]:
-    """The production checklist: how servers are set and fare, whether a failure would be survived."""
+    """The production checklist: the servers' settings and load, and whether they would survive a failure."""
     looks = (look for look in LOOKS if look is not full_coverage)
     of_servers = (in_own_words(each) for look in looks for each in look(examination))
     return _sorted([*check(snapshot), *of_servers])
@@ -47,7 +47,7 @@ def _sorted(findings: Iterator[Finding] | Sequence[Finding]) -> list[Finding]:
 
 
 def in_own_words(finding: Finding) -> Finding:
-    """Without commands that are for clusters."""
+    """Replaces cluster commands in the finding's action with their equivalents for standalone servers."""
     action = finding.action
     if " or more shards" in action:
         action = (
@@ -63,7 +63,7 @@ def _of_replication(snapshot: SentinelSnapshot) -> Iterator[Finding]:
     looks = (replication.replication_links, streams.stream_errors, replication.replica_lag)
     for found in chain.from_iterable(look(inspection) for look in looks):
         if found.code == "link-down" and not snapshot.primary.reachable:
-            continue  # none can have a link
+            continue  # no replica can have a link to a primary that is down
         if found.code == "link-down":
             found = replace(found, action="Its log says why. After a password change it is often masterauth.")
         yield found
@@ -105,7 +105,7 @@ def replicas_down(snapshot: SentinelSnapshot) -> Iterator[Finding]:
 
 
 def wrong_roles(snapshot: SentinelSnapshot) -> Iterator[Finding]:
-    """Two primaries under one name, or a primary that follows somebody."""
+    """Two primaries under one name, or a primary that is really a replica."""
     for member in snapshot.servers.members:
         if member.view is None:
             continue

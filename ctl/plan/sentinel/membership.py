@@ -1,4 +1,4 @@
-"""Who joins a watched primary, who leaves it, and what stands against it."""
+"""Preconditions for adding a server to a watched primary, and for removing a server or sentinel."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ctl.text import count
 
 @dataclass(frozen=True, slots=True)
 class Leaver:
-    """`answers`: its process still runs."""
+    """A server or sentinel to remove. `answers`: its process is still running."""
 
     address: Address
     is_sentinel: bool
@@ -20,11 +20,11 @@ class Leaver:
 
 
 class AlreadyThereError(PlanError):
-    """What is to join has joined already."""
+    """The server or sentinel to add has already joined."""
 
 
 def plan_removal(snapshot: SentinelSnapshot, name: str) -> Leaver:
-    """`name` is an address or a port. Raises PlanError for one that is none of them, or that is needed."""
+    """`name` is an address or a port. Raises PlanError if it is unknown or still needed."""
     leaver = _find(snapshot, name)
     if not leaver.is_sentinel:
         if leaver.address == snapshot.primary.address:
@@ -65,7 +65,7 @@ def _find(snapshot: SentinelSnapshot, name: str) -> Leaver:
 
 
 def refuse_unless_free(snapshot: SentinelSnapshot, address: Address, info: str) -> None:
-    """`info` is INFO of a server that is to become a replica, and lose what it has. Raises PlanError."""
+    """`info` is the INFO of a server that is to become a replica and lose its data. Raises PlanError."""
     known = {view.info.get("run_id") for view in snapshot.servers.views}
     fields = parse_info(info)
     keys = sum(

@@ -1,4 +1,4 @@
-"""What keeps a primary, its replicas and their sentinels from being one whole."""
+"""What is still missing until a primary, its replicas and their sentinels have converged."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from ctl.text import count
 
 
 def unsettled(snapshot: SentinelSnapshot, servers: int, sentinels: int) -> str | None:
-    """The first thing that is missing until `servers` replicate, and `sentinels` know them and each other.
+    """The first unmet condition: `servers` servers replicate, and `sentinels` know them and each other.
 
-    More of either may be known and down; what they lack is left alone.
+    Additional servers or sentinels may be known and down; they are ignored.
     """
     return first_unmet([*_servers(snapshot, servers), *_sentinels(snapshot, servers, sentinels)])
 
