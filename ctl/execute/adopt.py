@@ -1,6 +1,6 @@
-"""Makes a cluster of its own of copied nodes, while none of them runs: new ids, and addresses of the copies.
+"""Turns copied nodes into an independent cluster while they are stopped: gives them new ids and addresses.
 
-Nothing is sent anywhere. New files are written beside the old ones, and take their places when all are there.
+No node is contacted. New files are written beside the old ones and replace them once all are written.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SUFFIX = ".adopted"
 
 @dataclass(frozen=True, slots=True)
 class Adopted:
-    """A node under its new id; `place` is its address, or the path of one that ctl does not start."""
+    """A node with its new id; `place` is its address, or its path if ctl does not start the node."""
 
     place: str
     node_id: str
@@ -34,10 +34,10 @@ class Adopted:
 
 
 def adopt_folders(paths: Sequence[Path], name: str | None) -> list[Adopted]:
-    """Of nodes that ctl does not start: a nodes.conf each, or the directory that it is in.
+    """Adopts nodes that ctl does not start. Each path is a nodes.conf or the directory that contains one.
 
-    They lose all addresses, and find each other when they are introduced. Where the files of one cluster are
-    on several machines, they need the same `name`. Raises CtlError.
+    The nodes lose all addresses and find each other again once they are introduced. If the files of one
+    cluster are on several machines, use the same `name` on each. Raises CtlError.
     """
     name = name or secrets.token_hex(20)
     files = [path / NODES_CONF if path.is_dir() else path for path in paths]
@@ -48,7 +48,7 @@ def adopt_folders(paths: Sequence[Path], name: str | None) -> list[Adopted]:
 
 
 def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple[LocalCluster, list[Adopted]]:
-    """Of a directory that ctl has made; the nodes get these ports. Raises CtlError."""
+    """Adopts a cluster directory that ctl created; the nodes get `ports`. Raises CtlError."""
     name = secrets.token_hex(20)
     nodes = tuple(
         replace(node, port=port, process=None) for node, port in zip(cluster.nodes, ports, strict=True)
@@ -67,20 +67,20 @@ def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple
             written.append((conf, relocated(_read(conf), cluster.address(old), made.address(new), home)))
         _replace_all(written)
         _rename(cluster, made)
-    shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # of changes to the original
+    shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # they belong to the original
     local.save(made)
     return made, [Adopted(str(made.address(new)), new_id(ids[old], name), ids[old]) for old, new in pairs]
 
 
 def without_data(cluster: LocalCluster) -> list[LocalNode]:
-    """Nodes with slots or not, whose directories hold neither a snapshot nor an append-only file."""
+    """The nodes whose directories hold neither a snapshot nor an append-only file, with or without slots."""
     homes = {node: cluster.node_directory(node) for node in cluster.nodes}
     return [node for node, home in homes.items() if not ([*home.glob("*.rdb"), *home.glob("appendonly*")])]
 
 
 @contextmanager
 def _held(files: Iterable[Path]) -> Iterator[dict[Path, str]]:
-    """What the files hold, of which each node locks its own while it runs. Raises CtlError."""
+    """Locks the files and yields their contents. A running node holds its file's lock. Raises CtlError."""
     texts: dict[Path, str] = {}
     owners: dict[str, Path] = {}
     with ExitStack() as opened:
@@ -113,7 +113,7 @@ def _read(path: Path) -> str:
 
 
 def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
-    """Raises CtlError, before any file has changed if there is no room for all."""
+    """Raises CtlError. If there is not enough disk space for all files, none is changed."""
     fresh: list[tuple[Path, Path]] = []
     try:
         for path, text in written:
@@ -145,7 +145,7 @@ def _refuse_strange_directories(old: LocalCluster, new: LocalCluster) -> None:
 
 
 def _rename(old: LocalCluster, new: LocalCluster) -> None:
-    """Directories are named after ports, and the new ones may be among the old. Raises CtlError."""
+    """Renames the node directories after their new ports, which may overlap the old ones. Raises CtlError."""
     homes = zip(map(old.node_directory, old.nodes), map(new.node_directory, new.nodes), strict=True)
     moving = [(was, was.with_name(was.name + SUFFIX), home) for was, home in homes if was != home]
     try:

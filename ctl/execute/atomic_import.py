@@ -1,7 +1,7 @@
-"""Moves slots by atomic migration in the way of Redis 8: the target is told to fetch them.
+"""Moves slots by Redis 8's atomic migration, in which the target is asked to fetch them.
 
-`CLUSTER MIGRATION IMPORT a b …` replies the name of a task, and `STATUS ID name` how far it is. The target
-tries anew what has failed, until it is told to `CANCEL`, and so it does when ctl is killed.
+`CLUSTER MIGRATION IMPORT a b …` returns the name of a task, and `STATUS ID name` its progress. The target
+retries a failed task until it gets `CANCEL`, even if ctl has been killed.
 
 Source: redis-server 8.8.
 """
@@ -25,18 +25,18 @@ IMPORT = "cluster|migration"
 ENDED = ("completed", "canceled")
 RETRIES_MAX = 5
 BUSY = "already in progress"
-"""Redis moves slots from or to a node one task at a time."""
+"""Redis runs one migration task at a time per node, whether it is source or target."""
 
 
 async def mover_class(fleet: Fleet, nodes: Sequence[Address]) -> type[AtomicMover] | None:
-    """For the way that all of `nodes` know; None when there is none. Raises LinkError."""
+    """The mover for an atomic migration that all `nodes` support, or None. Raises LinkError."""
     if await knows_atomic(fleet, nodes):
         return AtomicMover
     return ImportMover if await knows_atomic(fleet, nodes, IMPORT) else None
 
 
 async def tasks(fleet: Fleet, node: Address, *which: str) -> list[Job]:
-    """The imports that `node` has been told to do. Raises ReplyError, LinkError."""
+    """The import tasks of `node`. Raises ReplyError, LinkError."""
     reply = await fleet.call(node, "CLUSTER", "MIGRATION", "STATUS", *(which or ("ALL",)))
     assert isinstance(reply, list), reply
     told = [fields_of(entry) for entry in reply]
@@ -56,10 +56,10 @@ async def tasks(fleet: Fleet, node: Address, *which: str) -> list[Job]:
 
 
 class ImportMover(AtomicMover):
-    """As an AtomicMover; the job is the target's."""
+    """An `AtomicMover` whose jobs run on the target."""
 
     async def finish(self, target: Address, slots: SlotSet, *, cancel: bool) -> None:
-        """Returns when `target` fetches none of `slots` any more."""
+        """Returns once `target` is no longer importing any of `slots`."""
         while running := [
             job for job in await tasks(self._fleet, target) if _runs(job) and job.slots & slots
         ]:

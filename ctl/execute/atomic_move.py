@@ -1,9 +1,9 @@
-"""Moves slots by atomic migration: the nodes do it, ctl starts it, watches, and says what came of it.
+"""Moves slots by atomic migration: the nodes do the work; ctl starts it, watches it and reports the result.
 
 `CLUSTER MIGRATESLOTS SLOTSRANGE a b … NODE id` makes the source stream a snapshot of the slots and then the
-writes to them, and hand all of them over in one step; clients never see ASK. What fails or is cancelled
-leaves everything as it was. Jobs are told by CLUSTER GETSLOTMIGRATIONS, at the source as EXPORT; a job goes
-on when ctl is killed, so a move that is resumed first looks for one that runs already.
+writes to them, and hand all of them over in one step; clients never see ASK. A failed or cancelled job
+changes nothing. CLUSTER GETSLOTMIGRATIONS lists the jobs, on the source as EXPORT. A job continues when ctl
+is killed, so a resumed move first looks for a job that is already running.
 
 Source: the pages of these commands, Valkey 9.
 """
@@ -32,7 +32,7 @@ PAUSE_FIELDS = ("pause_ms", "pause_duration_ms", "handover_pause_ms")
 
 
 class Job(NamedTuple):
-    """A migration as a node tells of it. `pause_ms` is None where it does not tell."""
+    """A migration as a node reports it. `pause_ms` is None if the node does not report it."""
 
     name: str
     target_id: str
@@ -48,7 +48,7 @@ class Job(NamedTuple):
 
 
 async def knows_atomic(fleet: Fleet, nodes: Sequence[Address], name: str = MIGRATESLOTS) -> bool:
-    """Whether all of `nodes` have the command that begins a migration. Raises LinkError."""
+    """Whether all `nodes` have the command that starts a migration. Raises LinkError."""
     for node in nodes:
         try:
             reply = await fleet.call(node, "COMMAND", "INFO", name)
@@ -60,7 +60,7 @@ async def knows_atomic(fleet: Fleet, nodes: Sequence[Address], name: str = MIGRA
 
 
 async def exports(fleet: Fleet, source: Address) -> list[Job]:
-    """The jobs that `source` knows in which it gives slots away. Raises ReplyError, LinkError."""
+    """The export jobs of `source`. Raises ReplyError, LinkError."""
     reply = await fleet.call(source, "CLUSTER", "GETSLOTMIGRATIONS")
     assert isinstance(reply, list), reply
     jobs = [fields_of(entry) for entry in reply]
@@ -68,14 +68,14 @@ async def exports(fleet: Fleet, source: Address) -> list[Job]:
 
 
 def fields_of(entry: Reply) -> dict[str, str]:
-    """Those of a flat list of names and values."""
+    """Turns a flat list of names and values into a dict."""
     assert isinstance(entry, list), entry
     words = [word.decode() if isinstance(word, bytes) else str(word) for word in entry]
     return dict(zip(words[::2], words[1::2], strict=True))
 
 
 def slots_of(text: str) -> SlotSet:
-    """Of `0-5 7`."""
+    """Parses text such as `0-5 7`."""
     pairs = (word.partition("-") for word in text.split())
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
@@ -93,7 +93,7 @@ def _job(fields: dict[str, str]) -> Job:
 
 
 class AtomicMover:
-    """Moves groups of slots, a job each. `guard` and `on_moved` are as for `slot_move.Mover`."""
+    """Moves groups of slots, one job per group. `guard` and `on_moved` are as for `slot_move.Mover`."""
 
     def __init__(
         self,
@@ -107,7 +107,7 @@ class AtomicMover:
         self._guard = guard
 
     async def move(self, route: Route, slots: Sequence[int]) -> None:
-        """Moves `slots`, in one step for clients. Raises CtlError when the nodes gave up, UnreachableError.
+        """Moves `slots`, atomically for clients. Raises CtlError if the nodes give up, UnreachableError.
 
         Slots that the target owns already are left alone.
         """
@@ -134,10 +134,10 @@ class AtomicMover:
         self._on_moved(Moved(slots=len(wanted)))
 
     async def finish(self, source: Address, slots: SlotSet, *, cancel: bool) -> None:
-        """Returns when `source` gives none of `slots` away any more.
+        """Returns once `source` is no longer exporting any of `slots`.
 
-        With `cancel` jobs are ended where all that run are about `slots` (a node can only end all it has);
-        else they are waited for.
+        With `cancel`, running jobs are cancelled if they all lie within `slots` (a node can only cancel all
+        its jobs at once). Otherwise it waits for them.
         """
         running = [job for job in await exports(self._fleet, source) if not job.ended]
         if cancel and running and not any(job.slots - slots for job in running):
@@ -147,7 +147,7 @@ class AtomicMover:
             await trio.sleep(LOOK_EVERY_S)
 
     async def _run(self, route: Route, slots: SlotSet) -> Job:
-        """One job for `slots`, to its end: one that runs already, else a new one."""
+        """Waits for one job for `slots` to end: one that is already running, or else a new one."""
         jobs = await exports(self._fleet, route.source)
         running = [job for job in jobs if not job.ended and job.slots & slots]
         for job in running:

@@ -1,11 +1,11 @@
-"""Takes a backup: every shard's snapshot at once, into one directory.
+"""Takes a backup: the snapshots of all shards at once, into one directory.
 
-    look → links to all givers, PSYNC at the same time → files written, cut and counted as they come
-    → look again: the same owners of the same slots → manifest, fsync, name
+    read the slot map → PSYNC to all sources at the same time → write, parse and count the files as they come
+    → read the map again: slot owners must be unchanged → manifest, fsync, rename
 
-Each file is cut up while it is written, so what is under the name in the end is known to be whole: its
-records, its checksum and its keys were read once. Keys of slots that a node does not own (left by a fail-over
-or a move) are counted; `restore` leaves them out.
+Each file is parsed while it is written, so a finished backup is known to be complete: its records, checksum
+and keys have been read once. Keys in slots that a node does not own (left by a fail-over or a move) are
+counted; `restore` skips them.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ NOTHING_KEPT = "Nothing was kept. Try again when the node answers, or with --fro
 
 @dataclass
 class Meter:
-    """What has come from all nodes, told at most ten times a second."""
+    """Counts the data received from all nodes and reports it at most ten times a second."""
 
     on_progress: Callable[[Transfer], None]
     title: str
@@ -77,7 +77,7 @@ class Meter:
             self.on_progress(Transfer(self.title, self.size_bytes, self.size_total, self.keys, elapsed_s))
 
     async def in_thread(self, read: Callable[[Callable[[int], None]], Read]) -> Read:
-        """Runs `read` in a thread. It reports bytes to its argument, which is where Ctrl-C stops it."""
+        """Runs `read` in a thread, passing it a callback for bytes read. Ctrl-C takes effect in that call."""
 
         def on_bytes(size_bytes: int) -> None:
             trio.from_thread.check_cancelled()
@@ -90,7 +90,7 @@ class Meter:
 
 @dataclass(frozen=True, slots=True)
 class Ask:
-    """What a backup is to be made of, and where. `number` is that of its manifest."""
+    """A request for a backup: of which cluster, and into which directory. `number` goes into the manifest."""
 
     seeds: tuple[Address, ...]
     credentials: Credentials
@@ -101,13 +101,13 @@ class Ask:
 
 
 async def plan_backup(ask: Ask) -> tuple[Source, ...]:
-    """Who would give what. Raises CtlError."""
+    """The node that would supply each shard's snapshot. Raises CtlError."""
     async with Fleet(ask.credentials) as fleet:
         return choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
 
 
 async def take_backup(ask: Ask, on_progress: Callable[[Transfer], None]) -> Manifest:
-    """Makes the directory. Raises CtlError, and leaves nothing then."""
+    """Creates the backup directory. Raises CtlError, and then leaves nothing on disk."""
     with new_directory(ask.directory) as (temporary, commit):
         return await _take(ask, temporary, commit, on_progress)
 
@@ -154,7 +154,7 @@ async def _take(
 async def _settings(
     fleet: Fleet, snapshot: ClusterSnapshot
 ) -> tuple[dict[str, dict[str, str]], tuple[str, ...]]:
-    """Directives worth keeping, and a note where this user may not read them: the data are whole without."""
+    """The directives to keep, or a note if this user may not read them: the data is complete without them."""
     try:
         return await current_settings(fleet, snapshot, KEPT_SETTINGS), ()
     except CtlError as error:
@@ -164,12 +164,12 @@ async def _settings(
 async def _open_all(
     fleet: Fleet, sources: tuple[Source, ...], timeout_s: float, stack: AsyncExitStack
 ) -> list[Taker]:
-    """Asks all at the same time, so that they are cut as near to each other as can be."""
+    """Asks all sources at once, so that their snapshots are as close in time as possible."""
     takers: dict[int, Taker] = {}
 
     async def ask(number: int, source: Source) -> None:
         server = source.giver.server
-        version = replica_version(server) if server.startswith("valkey") else ""  # a file as its own are
+        version = replica_version(server) if server.startswith("valkey") else ""  # to get its native format
         with naming(source.address):
             link = await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
         stack.push_async_callback(link.aclose)
@@ -227,7 +227,7 @@ class Taker:
         meter.add(len(data), await trio.to_thread.run_sync(work))
 
     def _count(self, data: bytes, *, last: bool = False) -> int:
-        """How many keys ended in `data`. Raises RdbError."""
+        """The number of keys whose records end in `data`. Raises RdbError."""
         tally, count = self.tally, 0
         for item in self._cutter.close() if last else self._cutter.feed(data):
             if type(item) is Entry:
@@ -271,7 +271,7 @@ class Taker:
 
 
 class naming:  # noqa: N801  a context manager that reads like a word
-    """Makes what a link raises a CtlError that names the node."""
+    """Turns a link's errors into a CtlError that names the node."""
 
     def __init__(self, address: Address, hint: str = NOTHING_KEPT) -> None:
         self._address = address

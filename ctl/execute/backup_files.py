@@ -1,10 +1,10 @@
-"""A backup's directory on disk: there whole, under its name, or not at all; and checked before it is used.
+"""A backup's directory on disk: it appears complete or not at all, and is verified before use.
 
-Files are written below a temporary name beside the directory, each is fsync'd, the manifest last; then the
-directory gets its name, and the one above is fsync'd. Whatever ends a backup before that leaves nothing that
-looks like one. A ctl that was killed leaves `.NAME.partial-…`, which nobody takes for a backup either; the
-next backup beside it removes it. A ctl at work holds a lock (flock) on its temporary directory, which ends
-with the process, so there is no doubt whose directory nobody needs any more.
+Files are written into a temporary directory beside the final one and fsync'd, the manifest last. Then the
+directory is renamed and its parent is fsync'd. A backup that stops earlier leaves nothing that looks like a
+backup. A killed ctl leaves `.NAME.partial-…`, which the next backup in the same folder removes. A running ctl
+holds a lock (flock) on its temporary directory. The lock ends with the process, so an unlocked directory is
+certainly abandoned.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Growing:
         self.size_bytes += len(data)
 
     def finish(self) -> str:
-        """Makes it last; its SHA-256 in hexadecimal."""
+        """Flushes the file to disk and returns its SHA-256 in hexadecimal."""
         try:
             self._file.flush()
             os.fsync(self._file.fileno())
@@ -68,11 +68,11 @@ class Growing:
         try:
             self._file.close()
         except OSError:
-            return  # what was buffered does not fit on the disk, and is not wanted; the file is closed
+            return  # the disk is full, but the buffered data is not needed; the file is closed anyway
 
 
 def check_new(directory: Path) -> None:
-    """Raises UsageError where a backup cannot get this name."""
+    """Raises UsageError if a backup cannot be created under this name."""
     if os.path.lexists(directory):
         raise UsageError(f"{directory} exists already", "A backup never overwrites. Give another name.")
     if not directory.parent.is_dir():
@@ -80,9 +80,9 @@ def check_new(directory: Path) -> None:
 
 
 def remove_abandoned(parent: Path) -> list[Path]:
-    """Removes what backups into `parent` left whose ctl was killed; which these were.
+    """Removes the temporary directories that killed backups left in `parent`, and returns their paths.
 
-    What is not ours, or cannot be removed, stays.
+    Directories that belong to another user, or cannot be removed, stay.
     """
     removed = []
     for path in sorted(parent.iterdir()):
@@ -106,8 +106,8 @@ def remove_abandoned(parent: Path) -> list[Path]:
 
 @contextmanager
 def partial_directory(directory: Path) -> Iterator[Path]:
-    """A folder beside `directory` that is removed at the end. It is locked, or `remove_abandoned` would take
-    it for one whose ctl was killed. Raises CtlError.
+    """A temporary folder beside `directory`, removed on exit. It is locked so that `remove_abandoned` leaves
+    it alone. Raises CtlError.
     """
     temporary = directory.with_name(f".{directory.name}.partial-{secrets.token_hex(4)}")
     unlocked = temporary.with_name(f".{directory.name}.new-{secrets.token_hex(4)}")
@@ -115,7 +115,7 @@ def partial_directory(directory: Path) -> Iterator[Path]:
         unlocked.mkdir(mode=0o700)
         lock = os.open(unlocked, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        unlocked.rename(temporary)  # only now it has a name that another ctl looks at
+        unlocked.rename(temporary)  # another ctl looks for this name, so the lock comes first
     except OSError as error:
         raise unwritable(temporary, error) from error
     try:
@@ -127,9 +127,9 @@ def partial_directory(directory: Path) -> Iterator[Path]:
 
 @contextmanager
 def new_directory(directory: Path) -> Iterator[tuple[Path, Callable[[Manifest], None]]]:
-    """A temporary directory and a function that writes the manifest and gives it the name `directory`.
+    """Yields a temporary directory, and a function that writes the manifest and renames it to `directory`.
 
-    Unless that was called the directory is removed at the end.
+    The directory is removed on exit unless that function was called.
     """
     check_new(directory)
     with partial_directory(directory) as temporary:
@@ -161,7 +161,7 @@ def sync_directory(directory: Path) -> None:
 
 
 def read_manifest(directory: Path) -> Manifest:
-    """Raises BackupError, UsageError for a directory that is not there."""
+    """Raises BackupError, or UsageError if the directory does not exist."""
     if not directory.is_dir():
         raise _no_directory(directory)
     try:
@@ -202,7 +202,7 @@ def _no_manifest(directory: Path) -> BackupError:
 
 
 def verify(directory: Path, manifest: Manifest, on_bytes: Callable[[int], None] = lambda _: None) -> None:
-    """Reads every file and compares size and checksum. Raises BackupError for the first that is wrong."""
+    """Reads every file and compares size and checksum. Raises BackupError at the first mismatch."""
     for shard in manifest.shards:
         path = directory / shard.file
         summed, size_bytes = hashlib.sha256(), 0

@@ -1,12 +1,12 @@
-"""A replica's link of ctl's own: how a node is asked for its snapshot, and for the writes that follow.
+"""ctl's own replication link: asks a node for its snapshot, and for the writes that follow.
 
     PING, AUTH by the client → REPLCONF rdb-only 1 | listening-port 0, capa eof capa psync2 → PSYNC ? -1
     → +FULLRESYNC id offset → $<length> CRLF bytes, or $EOF:<40 bytes> CRLF bytes and the same 40 bytes
 
-`capa eof` lets the node stream from its forked child without a file on its disk. With `rdb-only` (Redis 7)
-the node keeps no buffer of writes for us; where that is unknown the link is closed when the snapshot is in,
-before anything is acknowledged, so nothing else is sent either. To the node we are one more replica for a
-while, never one that counts for WAIT or min-replicas-to-write.
+`capa eof` lets the node stream from its child process without a file on disk. With `rdb-only` (Redis 7) the
+node buffers no writes for us. If the node lacks that option, we close the link once the snapshot has arrived,
+before acknowledging anything, so it sends nothing else either. The node sees us as a temporary extra replica
+that never counts for WAIT or min-replicas-to-write.
 
 Source: Redis's replication protocol; PSYNC's and REPLCONF's pages; redis-cli --rdb.
 """
@@ -37,7 +37,7 @@ _NOT_NOW = (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN")
 
 
 class RefusedError(CtlError):
-    """The node does not let itself be followed. `passing` when it should in a moment."""
+    """The node refuses to be replicated. `passing` means that a retry should soon succeed."""
 
     def __init__(self, node: Address, reason: str, *, passing: bool = False) -> None:
         super().__init__(
@@ -49,14 +49,14 @@ class RefusedError(CtlError):
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """Where in the replication stream a snapshot was cut."""
+    """The point in the replication stream at which a snapshot was taken."""
 
     replication_id: str
     offset: int
 
 
 class Link:
-    """From `open_link`. First `position`, then all of `snapshot()`, then (unless rdb-only) `stream`."""
+    """Made by `open_link`. Read `position`, then all of `snapshot()`, then (unless rdb-only) `stream`."""
 
     def __init__(
         self, fleet: Fleet, client: Client, node: Address, position: Position, timeout_s: float
@@ -71,7 +71,7 @@ class Link:
         self._mark = b""
 
     async def begin(self) -> None:
-        """Waits until the snapshot begins. Then `size_bytes` is known, or None for one with a mark.
+        """Waits until the snapshot starts and sets `size_bytes`; that stays None if an EOF mark ends it.
 
         Raises LinkError, RefusedError.
         """
@@ -88,7 +88,7 @@ class Link:
             self.size_bytes = int(line[1:])
 
     async def snapshot(self) -> AsyncIterator[bytes]:
-        """Its bytes in pieces. Raises LinkError, RefusedError where it ends before its end."""
+        """Yields the snapshot in chunks. Raises LinkError or RefusedError if it is cut short."""
         if self.size_bytes is not None:
             left = self.size_bytes
             while left:
@@ -115,7 +115,7 @@ class Link:
         raise TimedOut(self.stream.peer, f"sent nothing for {self._timeout_s:g} s")
 
     async def _given_up(self, lost: ConnectionLost) -> Exception:
-        """A node that goes on serving could not make the snapshot, or did not want to wait any longer."""
+        """The error to raise. A node that still answers failed to make the snapshot, or stopped waiting."""
         try:
             await self._fleet.call(self._node, "PING")
         except (LinkError, ReplyError):
@@ -129,8 +129,8 @@ class Link:
 async def open_link(
     fleet: Fleet, node: Address, *, timeout_s: float, snapshot_only: bool = True, version: str = ""
 ) -> Link:
-    """Asks for a full resynchronisation. `timeout_s` is how long the node may be silent. `version` is that of
-    the Valkey that is to read the snapshot: Valkey and Shoal write what it knows.
+    """Asks for a full sync. `timeout_s` is how long the node may be silent. `version` is the Valkey version
+    that will read the snapshot: Valkey and Shoal write a format that this version can read.
 
     Raises LinkError, ReplyError for a wrong password, RefusedError.
     """
@@ -142,7 +142,7 @@ async def open_link(
             try:
                 await client.call("REPLCONF", *words)
             except ReplyError as error:
-                # A node that does not know rdb-only gives snapshots all the same.
+                # A node that does not know rdb-only still sends a snapshot.
                 if error.code in ("NOPERM", "NOAUTH"):
                     raise RefusedError(node, error.text) from error
         await client.stream.send(encode_command(["PSYNC", "?", "-1"]))

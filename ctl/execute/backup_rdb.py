@@ -1,16 +1,16 @@
-"""Cuts an RDB file into payloads for RESTORE, without understanding what it cuts.
+"""Splits an RDB file into payloads for RESTORE, without decoding the values.
 
-A RESTORE payload is the type code and body of a value exactly as they stand in an RDB file, then a version (2
-bytes) and a CRC-64 (8 bytes). So values go from a file into a cluster byte for byte, of types that ctl has
-never heard the meaning of; all that has to be known of a body is where it ends, and a body is made of few
-things: lengths, strings, and numbers of fixed width. `_SKIPPERS` says for each type code how they follow.
+A RESTORE payload is a value's type code and body exactly as in an RDB file, then a version (2 bytes) and a
+CRC-64 (8 bytes). So values go from a file into a cluster byte for byte, even if ctl cannot interpret their
+type. It only needs to find the end of each body, and bodies consist of lengths, strings and fixed-width
+numbers. `_SKIPPERS` gives their layout for each type code.
 
-The version written is the oldest that knows the type code, not the file's own: Redis 7.0 refuses payloads
-that say 11, and reads every value of a Redis 7.2 file whose type it knows. A file of a newer version than
-those that are known is read as far as it holds no new types.
+A payload gets the oldest version that knows its type code, not the file's version: Redis 7.0 refuses payloads
+marked 11, but can read every value of a Redis 7.2 file whose type it knows. A file of an unknown, newer
+version is read as long as it holds no new types.
 
-Pieces may be cut anywhere: a record whose end has not come waits for more. Memory holds one record at a time,
-and what came with it. Records: node/rdb/file.py. Bodies: rdb.c of Redis 7.4, and for what is newer
+Input may be split anywhere: an incomplete record waits for more. Memory holds one record at a time, plus the
+data that arrived with it. Records: node/rdb/file.py. Bodies: rdb.c of Redis 7.4, and for newer types
 node/engine/streams/loading.pyx and node/rdb/foreign.py.
 """
 
@@ -30,13 +30,13 @@ from node.rdb.file import DATABASE_MAX, HEADER_BYTES
 from node.rdb.primitives import INT8, INT16, INT32, LENGTH_32, LENGTH_64, LZF, Reader
 from node.rdb.value import REDIS, STRING, VALKEY, dialect_of
 
-# Lengths beyond are damage, not something to wait for.
+# A greater length means corruption, not data to wait for.
 _LENGTH_MAX = 1 << 40
 _CHEAP_TRIES = 4
 _SHOWN_BYTES = 64  # of a key in an error
 _FIRST_OPCODE = records.OP_SLOT_INFO
 _CHECKSUM_SINCE_VERSION = 5
-# The first version that knows types up to this code; what is older is given the version of Redis 4.
+# Pairs of a type code and the first RDB version that knows all types up to it. Older types get Redis 4's.
 _VERSIONS = ((7, 8), (14, 8), (15, 9), (19, 10), (21, 11), (25, 12), (26, 13), (28, 14))
 
 
@@ -45,10 +45,10 @@ _ARRAY_NUMBERS = (1, 2)
 
 
 class Entry(NamedTuple):
-    """A key with what RESTORE takes, or, for a plain string, the `string` that SET takes, which is quicker.
+    """A key with its RESTORE `payload` or, for a plain string, the `string` for SET, which is faster.
 
-    Both are empty unless wanted. Expiry in Unix milliseconds. `kind` is that of a value which many servers
-    cannot hold, such as "type array".
+    Both are empty unless payloads were requested. The expiry is in Unix milliseconds. `kind` is set for
+    values that many servers cannot hold, such as "type array".
     """
 
     key: bytes
@@ -62,7 +62,7 @@ class Entry(NamedTuple):
 
 
 class Library(NamedTuple):
-    """A library of functions: its record, opcode and all, as FUNCTION RESTORE takes it."""
+    """A function library: its record including the opcode, as FUNCTION RESTORE takes it."""
 
     record: bytes
 
@@ -70,9 +70,9 @@ class Library(NamedTuple):
 Item: TypeAlias = Entry | Library
 Skipper: TypeAlias = Callable[[bytes, int], int]
 
-# --- where a body ends: each takes the data and where the body begins, and returns where it ends. The end may
-# lie beyond the data (a length that is cut short is read too small, and its own end lies beyond); IndexError
-# is raised where what has to be looked at is not there.
+# --- skippers: each takes the data and the offset of a body, and returns the offset of its end. The end may
+# lie beyond the data (a truncated length is read too small, but its own end lies beyond the data). They raise
+# IndexError if a byte that they need has not arrived.
 
 
 def _length(data: bytes, pos: int) -> tuple[int, int]:
@@ -112,7 +112,7 @@ def _string(data: bytes, pos: int) -> int:
 
 
 def _strings(each: int) -> Skipper:
-    """A count, and so many times `each` strings."""
+    """A skipper for a count followed by that many groups of `each` strings."""
 
     def skip(data: bytes, pos: int) -> int:
         count, pos = _length(data, pos)
@@ -164,7 +164,7 @@ def _stream(version: int) -> Skipper:
         return producers(data, pos) if version >= 4 else pos
 
     def producers(data: bytes, pos: int) -> int:
-        """What they have added, by ids of their own; before it what was set, behind it two counts."""
+        """Skips two settings, the producers with their own ids for the entries they added, and two counts."""
         number, pos = _length(data, _lengths(data, pos, 2))
         for _ in range(number):
             ids, pos = _length(data, _string(data, pos))
@@ -192,7 +192,7 @@ def _stream(version: int) -> Skipper:
 
 
 def _passed(read: Callable[[Reader], object]) -> Skipper:
-    """By what a node reads, for what is rare. Raises RdbTruncatedError where the data end before."""
+    """A skipper that uses the node's reader, for rare types. Raises RdbTruncatedError if data is missing."""
 
     def skip(data: bytes, pos: int) -> int:
         reader = Reader(data, pos)
@@ -225,7 +225,7 @@ def _string_after_8(data: bytes, pos: int) -> int:
 
 
 def _array(data: bytes, pos: int) -> int:
-    """A count, where the last element was inserted, and elements: index, code, string or 8 bytes."""
+    """Skips a count, the last insert position, and the elements: index, code, then a string or 8 bytes."""
     count, pos = _length(data, pos)
     was_inserted, pos = _length(data, pos)
     pos = _lengths(data, pos, was_inserted)
@@ -264,7 +264,7 @@ _FOOTERS = {
     code: next(version for last, version in _VERSIONS if code <= last).to_bytes(2, "little")
     for code in _SKIPPERS
 }
-# From this code on types of Valkey 9 are its own.
+# From this code on, Valkey 9 has its own types.
 _VALKEY_OWN = 22
 _VALKEY_SKIPPERS = {code: skip for code, skip in _SKIPPERS.items() if code < _VALKEY_OWN} | {22: _valkey_hash}
 _VALKEY_FOOTERS = _FOOTERS | {22: (80).to_bytes(2, "little")}
@@ -273,10 +273,10 @@ _VALKEY_FOOTERS = _FOOTERS | {22: (80).to_bytes(2, "little")}
 
 
 class Cutter:
-    """`feed(data)` gives the items that are complete; `close()` says that no more comes.
+    """`feed(data)` yields the complete items; `close()` marks the end of the input.
 
-    All raise RdbError, with the offset in the file: damage, a version or a type that is not known, a wrong
-    checksum, and from `close` a file that is cut short. After the end `rest` is what follows the file.
+    Both raise RdbError with the offset in the file: for corruption, an unknown version or type, or a wrong
+    checksum; `close` also for a truncated file. After the end, `rest` holds the bytes that follow the file.
     """
 
     def __init__(self, *, payloads: bool = True) -> None:
@@ -300,7 +300,7 @@ class Cutter:
         return b"".join([self._data[self._pos :], *self._pieces])
 
     def feed(self, data: bytes) -> Iterator[Item]:
-        """An iterator that is left early loses what it had not given."""
+        """If the caller stops iterating early, the remaining items are lost."""
         self._pieces.append(data)
         self._pieces_bytes += len(data)
         if not self.ended and self._pieces_bytes >= self._wanted_bytes:
@@ -337,7 +337,7 @@ class Cutter:
         self._pieces_bytes = self._wanted_bytes = 0
 
     def _next(self) -> Item | None:
-        """The next item, or `_NOTHING` for a record that has nothing to say, or None where more is needed."""
+        """The next item, `_NOTHING` for a record that yields no item, or None if more data is needed."""
         start = self._pos
         data = self._data
         try:
@@ -355,7 +355,7 @@ class Cutter:
         return item
 
     def _want(self, missing: int) -> None:
-        """One with many elements would be skipped anew with every packet, so it has to grow by half first."""
+        """After a few tries, waits until the record has grown by half, to avoid a rescan for every packet."""
         at = self._base + self._pos
         self._tries = self._tries + 1 if at == self._cut_at else 1
         self._cut_at = at
@@ -406,7 +406,7 @@ class Cutter:
         raise RdbError(start, f"unknown opcode {code}")
 
     def _attributed(self, data: bytes, pos: int) -> tuple[Item, int]:
-        """A key with expiry, idle time or frequency before it."""
+        """Reads a key that is preceded by an expiry, idle time or frequency."""
         expire_at_ms = idle_s = freq = None
         while (code := data[pos]) >= foreign.KEY_METADATA:
             pos += 1
@@ -456,7 +456,7 @@ class Cutter:
         return Entry(key, payload, expire_at_ms, idle_s, freq, self._db, string, kind), end
 
     def _unknown(self, data: bytes, start: int) -> RdbError:
-        """What there is to say of a key whose value may end anywhere."""
+        """The error for a key of an unknown type, whose value cannot be skipped."""
         code = data[start]
         name = (VALKEY if self._is_valkey else REDIS).names.get(code)
         known = f" ({name})" if name else ", which is not known"
@@ -476,7 +476,7 @@ class Cutter:
 
 
 def _kind_of(code: int, data: bytes, body: int) -> str:
-    """What is said of a value which many servers cannot hold."""
+    """The description of a value that many servers cannot hold."""
     if code == _ARRAY_CODE:
         return ARRAY
     return foreign.kind_of(Reader(data, body)) if code in foreign.CODES else EXPIRING_FIELDS
@@ -487,6 +487,6 @@ _END = Library(b"end")
 
 
 def functions_payload(libraries: list[Library]) -> bytes:
-    """What FUNCTION RESTORE takes."""
+    """The payload for FUNCTION RESTORE."""
     body = b"".join(library.record for library in libraries) + (10).to_bytes(2, "little")
     return body + crc64(body).to_bytes(8, "little")

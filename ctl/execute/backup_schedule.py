@@ -1,7 +1,8 @@
-"""One run of a schedule: take → store → restore as a test → remove what is too old.
+"""One run of a backup schedule: take → store → test by restoring → remove old backups.
 
-Each step needs the one before, so after a failure nothing is removed. Files stay here until they were stored,
-and come back from the store as they were, where that is tested. If not, the next run stores them again.
+Each step needs the one before, so nothing is removed after a failure. Local files are kept until they are
+stored and, with a restore test, have come back from the store unchanged. Otherwise the next run stores them
+again.
 """
 
 from __future__ import annotations
@@ -35,14 +36,14 @@ LEFT = "The backup is complete here, and the next run stores it. No older backup
 
 @dataclass(frozen=True, slots=True)
 class RestoreTest:
-    """Restores with nodes of `server`, from the store where the files are there."""
+    """Restores a backup into nodes that run `server`. A stored backup is fetched from the store first."""
 
     server: tuple[str, ...]
     store: Store
 
     async def run(self, folder: Path, taken: Taken, on_progress: OnProgress) -> tuple[Taken, int]:
-        """The backup with its new record, and how many keys were compared. Raises BackupError, which the
-        record then tells, and another CtlError where it could not be tried at all.
+        """Returns the backup with its new record, and the number of keys compared. Raises BackupError, which
+        is also noted in the record, or another CtlError if the test could not run at all.
         """
         record = replace(taken.record, tested_at=datetime.now(UTC).isoformat(timespec="seconds"), failure="")
         with ExitStack() as stack:
@@ -64,8 +65,8 @@ class RestoreTest:
         return replace(taken, record=record), compared
 
     async def _get(self, folder: Path, taken: Taken, directory: Path) -> None:
-        """Raises BackupError when the store gives back other files than it got. If they are still here, they
-        are to be stored again, and it is another CtlError.
+        """Raises BackupError if the store returns files that differ from the originals. If the originals are
+        still here, marks them to be stored again and raises a plain CtlError instead.
         """
         try:
             await self.store.get(taken.name, directory)
@@ -79,7 +80,7 @@ class RestoreTest:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """`max_age_s`: after so long without a new one, nodes tell that the last backup is too old."""
+    """After `max_age_s` without a new backup, nodes report that the last one is too old."""
 
     folder: Path
     keep: Keep
@@ -111,7 +112,7 @@ async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> A
                     "Restore takes the backup before it. No older backup was removed.",
                 ) from error
         for each in series:
-            if each.record.stored:  # and was safe there when it was tested
+            if each.record.stored:  # and any restore test found it intact there
                 drop_files(folder, each)
         added.notes += await _tell_nodes(ask, added.manifest, schedule.max_age_s)
         await _remove_old(series, schedule, added)
@@ -119,7 +120,10 @@ async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> A
 
 
 async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[str]:
-    """For `status` and metrics. Returns what is worth a note: nodes of others know no such directive."""
+    """Records the backup on the nodes, for `status` and metrics; other servers lack the directive.
+
+    Returns a note for each node that denied permission.
+    """
     value = f"{manifest.started_ms // 1000} {round(max_age_s)}"
     refusals: list[str] = []
     async with Fleet(ask.credentials) as fleet:
@@ -131,7 +135,7 @@ async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[st
                 if error.code in ("NOPERM", "NOAUTH"):
                     refusals.append(f"{node} may not record the backup: {error.text}")
             except LinkError:
-                return  # it is down, and others know
+                return  # this node is down; the others have the record
 
         snapshot = await gather(fleet, ask.seeds)
         await concurrently(partial(tell, view.address) for view in snapshot.views)
@@ -139,7 +143,7 @@ async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[st
 
 
 async def _store(folder: Path, taken: Taken, store: Store, on_progress: OnProgress) -> Taken:
-    """The backup as it is after it was given to the store, if it was not before. Raises CtlError."""
+    """Stores the backup unless it is stored already, and returns it updated. Raises CtlError."""
     if taken.record.stored or taken.record.failure:
         return taken
     on_progress(Transfer(f"storing {taken.name}", 0, None, 0, 0.0))

@@ -1,8 +1,8 @@
-"""A folder of backups on disk: one ctl at a time adds to it, and what is removed goes whole.
+"""A folder of backups on disk. One ctl at a time adds to it, and backups are removed atomically.
 
-The lock is on a file (`.lock`), not on the folder: NFS locks files alone. It ends with the process. A backup
-that goes loses its name first, in one step, so what a killed ctl leaves of it looks like no backup, and the
-next one removes it with what other killed ones have left.
+The lock is on a file (`.lock`), not on the folder, because NFS only locks files. It ends with the process. A
+backup is renamed before it is deleted, so a killed ctl leaves nothing that looks like a backup. The next run
+removes such leftovers.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ LOCK = ".lock"
 
 @contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Makes the folder if it is not there, but none above it: that may be a disk that is not mounted. Raises
-    CtlError while another ctl adds to it.
+    """Locks the folder and creates it if needed, but not its parent, which may be an unmounted disk. Raises
+    CtlError while another ctl is adding a backup.
     """
     if not folder.parent.is_dir():
         raise UsageError(f"{folder.parent} is not a directory", "Make it first.")
@@ -58,7 +58,7 @@ def is_folder_of_backups(path: Path) -> bool:
 
 
 def read_all(folder: Path) -> tuple[list[Taken], list[str]]:
-    """The backups in it by name, and what is wrong with others that have a manifest. Raises CtlError."""
+    """The folder's backups sorted by name, and an error message for each damaged one. Raises CtlError."""
     found, wrong = [], []
     try:
         names = sorted(each.name for each in folder.iterdir() if not each.name.startswith("."))
@@ -75,7 +75,7 @@ def read_all(folder: Path) -> tuple[list[Taken], list[str]]:
 
 
 def read_record(directory: Path) -> Record:
-    """What has become of the backup; one without a record was only taken. Raises BackupError."""
+    """Whether the backup was stored and tested; without a record it was neither. Raises BackupError."""
     try:
         words = json.loads((directory / RECORD).read_bytes())
         return Record(*(kind(words[name]) for name, kind in _FIELDS.items()))
@@ -91,7 +91,7 @@ _FIELDS = {"stored": bool, "tested_at": str, "failure": str}
 
 
 def write_record(directory: Path, record: Record) -> None:
-    """Whole or not at all. Raises CtlError."""
+    """Writes the record atomically. Raises CtlError."""
     temporary = directory / f".{RECORD}.{secrets.token_hex(4)}"
     try:
         with temporary.open("x") as file:
@@ -107,12 +107,12 @@ def write_record(directory: Path, record: Record) -> None:
 
 
 def is_here(folder: Path, taken: Taken) -> bool:
-    """Whether its files are in the folder, and not in a store alone."""
+    """Whether the backup's files are in the folder, not only in a store."""
     return all((folder / taken.name / shard.file).exists() for shard in taken.manifest.shards)
 
 
 def drop_files(folder: Path, taken: Taken) -> None:
-    """All but the manifest and the record. Raises CtlError."""
+    """Deletes all of the backup's files except the manifest and the record. Raises CtlError."""
     for shard in taken.manifest.shards:
         path = folder / taken.name / shard.file
         try:
@@ -122,7 +122,7 @@ def drop_files(folder: Path, taken: Taken) -> None:
 
 
 def remove(directory: Path) -> None:
-    """Raises CtlError; what is left then is no longer a backup."""
+    """Raises CtlError; any files left after that no longer count as a backup."""
     going = directory.with_name(f".{directory.name}.partial-{secrets.token_hex(4)}")
     try:
         directory.rename(going)

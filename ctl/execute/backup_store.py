@@ -1,13 +1,14 @@
-"""Gives the files of backups to an object store, or any other place, through commands of the user's own.
+"""Copies backup files to an object store, or anywhere else, with commands that the user supplies.
 
-Each is run by a shell, for one file, and succeeds (status 0) only if that is done:
+Each command runs in a shell, once per file, and must exit with status 0 only if it has done its job:
 
-    store    puts the file $BACKUP_FILE under the name $BACKUP_NAME; may be asked to do so again
-    fetch    writes what has the name $BACKUP_NAME into $BACKUP_FILE, which is not there yet
-    remove   removes what has the name $BACKUP_NAME
+    store    stores the file $BACKUP_FILE under the name $BACKUP_NAME; may be repeated for the same file
+    fetch    writes the object $BACKUP_NAME into $BACKUP_FILE, which does not exist yet
+    remove   removes the object $BACKUP_NAME
 
-A name is `2026-07-01T030000Z/shard-00.rdb`: two parts, of letters, digits and `-`, `.`. The manifest comes
-last and goes first, so whatever ends a ctl half-way, a manifest in the store has all of its files beside it.
+A name looks like `2026-07-01T030000Z/shard-00.rdb`: two parts made of letters, digits, `-` and `.`. The
+manifest is stored last and removed first, so a stored manifest always has all its files, even if ctl stops
+half-way.
 """
 
 from __future__ import annotations
@@ -70,5 +71,5 @@ HINTS = {
 
 
 def _files(manifest: Manifest) -> list[str]:
-    """In the order in which they are stored."""
+    """The backup's files, in the order in which they are stored."""
     return [*(shard.file for shard in manifest.shards), MANIFEST]

@@ -1,4 +1,4 @@
-"""One command to many nodes."""
+"""Sends one command to many nodes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from node.resp.client import LinkError, Reply, ReplyError
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What `node` replied; an error reply and a failed connection are both a ReplyError with a text."""
+    """The reply of `node`. An error reply and a failed connection are both a ReplyError with a text."""
 
     node: Address
     reply: Reply
@@ -26,7 +26,7 @@ class Answer:
 async def call_each(
     fleet: Fleet, nodes: Sequence[Address], words: Sequence[str | bytes | int]
 ) -> list[Answer]:
-    """The answers in the order of `nodes`, asked at the same time."""
+    """Asks all `nodes` concurrently and returns the answers in their order."""
     replies: dict[Address, Reply] = {}
 
     async def one(node: Address) -> None:

@@ -1,14 +1,13 @@
-"""Runs a change from one end to the other, forward or back: lock, journal, steps, and a last look at the map.
+"""Runs a whole change, forward or back: lock, journal, steps, and a final check of the slot map.
 
-    locked → still the cluster of the plan → journal → steps in order → map verified → journal removed
+    lock → check that the plan is current → journal → steps in order → verify the map → remove the journal
 
-Moves that follow each other run together. Whatever stops the run, an error, Ctrl-C or a kill, the journal
-stays and says which steps had begun; `resume` does those that are not done, `rollback` undoes those that had
-begun, in the opposite order. Both find out from the cluster how far a step got.
+Consecutive moves run together. If an error, Ctrl-C or a kill stops the run, the journal stays and records
+which steps had started. `resume` runs the unfinished steps; `rollback` undoes the started ones in reverse
+order. Both ask the cluster how far a step got.
 
-A half-moved slot is not rolled back as it is: its source would have to be told that the slot is its own again
-before it has got its keys back, and would deny those keys to clients meanwhile. So the slot is moved to its
-end and then back.
+A half-moved slot is not rolled back directly: its source would have to own the slot again before it has its
+keys back, and would deny those keys to clients meanwhile. So the move is completed first and then reversed.
 """
 
 from __future__ import annotations
@@ -49,9 +48,9 @@ def _go_on_hint(program: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Where:
-    """The cluster that a change is for. Without `atomic` keys move by MIGRATE, whatever the nodes know.
-    `secrets` are passwords that a change may need, which no plan holds. With `watch` it is no cluster, but a
-    primary that sentinels watch.
+    """The cluster that a change applies to. Without `atomic`, keys move by MIGRATE even if the nodes support
+    atomic migration. `secrets` are passwords that a change may need; plans never contain them. With `watch`,
+    the target is not a cluster but a primary monitored by sentinels.
     """
 
     seeds: tuple[Address, ...]
@@ -63,11 +62,11 @@ class Where:
     watch: Watch | None = None
 
     def deployment(self) -> Deployment:
-        """Connections to it, for an `async with`."""
+        """The connections to the cluster, for use in `async with`."""
         return WatchedDeployment(self.watch.party()) if self.watch else Deployment(Fleet(self.credentials))
 
     async def look(self) -> ClusterSnapshot:
-        """All of it now. Raises UnreachableError."""
+        """A current snapshot of the whole cluster. Raises UnreachableError."""
         async with self.deployment() as deployment:
             return await deployment.look(self.seeds)
 
@@ -78,9 +77,9 @@ class Where:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What a run did. `slots` were moved now, `atomic_slots` of them by atomic migration. `writes_refused_ms`
-    is the longest time that a fail-over kept writes waiting, None without any. `former` has what nodes ran
-    before they were restarted, by id.
+    """The result of a run. This run moved `slots` slots, `atomic_slots` of them by atomic migration.
+    `writes_refused_ms` is the longest time that a fail-over kept writes waiting; None without a fail-over.
+    `former` maps node ids to the server that they ran before their restart.
     """
 
     change: Change
@@ -97,8 +96,8 @@ class Result:
 
 
 def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfinished]) -> None:
-    """Raises PlanError if the cluster is no longer what `change` was planned for, CtlError if one of `others`
-    has to end first.
+    """Raises PlanError if the cluster has changed since `change` was planned, CtlError if one of `others`
+    must be finished first.
     """
     check_current(change, snapshot)
     every_step = range(len(change.steps))
@@ -121,19 +120,19 @@ async def run_change(where: Where, change: Change, on_event: OnChangeEvent) -> R
 
 
 async def resume(where: Where, found: Unfinished, on_event: OnChangeEvent) -> Result:
-    """Does what is left of a change. Raises as `run_change`."""
+    """Finishes an unfinished change. Raises as `run_change`."""
     return await _go_on(where, found, on_event, "resume")
 
 
 async def rollback(where: Where, found: Unfinished, on_event: OnChangeEvent) -> Result:
-    """Undoes what was done of a change. Raises PlanError when it went too far for that."""
+    """Undoes the started steps of a change. Raises PlanError if one of them cannot be undone."""
     for number in found.begun:
         undo_of(found.change.steps[number])
     return await _go_on(where, found, on_event, "rollback")
 
 
 def leftover(snapshot: ClusterSnapshot) -> Unfinished | None:
-    """What is to be finished without a journal, by the open slots. Raises PlanError."""
+    """The change that finishes the open slots when there is no journal, or None. Raises PlanError."""
     change = plan_leftover(snapshot)
     if change is None:
         return None
@@ -158,7 +157,7 @@ async def _go_on(where: Where, found: Unfinished, on_event: OnChangeEvent, direc
 
 @asynccontextmanager
 async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncIterator[Site]:
-    """The cluster under the lock."""
+    """Takes the cluster's lock and yields a `Site` for it."""
 
     def say(missing: str) -> None:
         on_event(Waiting(missing))
@@ -188,7 +187,7 @@ async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncI
 
 
 class Run:
-    """One run of a change. `found` is the journal that it goes on with."""
+    """One run of a change. `found` is the unfinished journal that it continues."""
 
     def __init__(
         self,
@@ -212,7 +211,7 @@ class Run:
         self._hint = _go_on_hint(site.deployment.program)
 
     async def guarded(self, direction: Callable[[], Awaitable[None]]) -> Result:
-        """The outcome of `direction`. Raises CtlError that says what to do after it was stopped."""
+        """Runs `direction` and returns the result. If it stops, raises a CtlError that says what to do."""
         try:
             await direction()
             await self._verify(backward=direction == self.backward)
@@ -231,7 +230,7 @@ class Run:
         return await self._result(direction)
 
     def _progress(self) -> str:
-        """How far it has got, as the end of a sentence."""
+        """The progress so far, worded as the end of a sentence."""
         change = self._change
         if change.moves:
             return f" after {self._meter.done}"
@@ -243,7 +242,7 @@ class Run:
         return ""
 
     def _has_effects(self, *, reverted: bool) -> bool:
-        """Whether there is anything to resume or to undo; `reverted`: not of the step begun last."""
+        """Whether there is anything to resume or undo. With `reverted`, the last step started is left out."""
         begun = self._begun - ({self._last} if reverted else set())
         return any(is_lasting(self._change.steps[number]) for number in begun)
 
@@ -262,7 +261,7 @@ class Run:
             await self._stage(together, backward=True)
 
     async def _expect(self, left: Sequence[tuple[int, Step]], *, backward: bool) -> None:
-        """How much a run that goes on has to move: some slots are where they belong already."""
+        """Sets the number of slots that a resumed run still has to move; some are already in place."""
         if self._resumed:
             moves = [step for _, step in left if isinstance(step, Move)]
             self._meter.expect(self._movers(backward=backward).left(await self._site.look(), moves))
@@ -271,7 +270,7 @@ class Run:
         return Movers(self._site, self._meter, resumed=self._resumed, backward=backward)
 
     async def _stage(self, together: Sequence[tuple[int, Step]], *, backward: bool) -> None:
-        """Moves, or one other step."""
+        """Runs a group of moves, or one other step."""
         moves = [Numbered(number, step) for number, step in together if isinstance(step, Move)]
         if moves:
             await self._moves(moves, backward=backward)
@@ -314,7 +313,7 @@ class Run:
         self._on_event(StageDone(title, _ms_since(started)))
 
     async def _verify(self, *, backward: bool) -> None:
-        """All nodes that answer have to name the owners that the change was to bring about."""
+        """Waits until all reachable nodes report the slot owners that the change should have produced."""
         moves = [move for number, move in enumerate(self._change.steps) if isinstance(move, Move)]
         if backward:
             moves = [m for n, m in enumerate(self._change.steps) if isinstance(m, Move) and n in self._begun]
@@ -348,7 +347,7 @@ def _ms_since(started_s: float) -> int:
 
 
 def _stages(numbered: Sequence[tuple[int, Step]]) -> list[list[tuple[int, Step]]]:
-    """Moves in a row together, any other step alone."""
+    """Groups consecutive moves into one stage; every other step is a stage of its own."""
     stages: list[list[tuple[int, Step]]] = []
     for number, step in numbered:
         if isinstance(step, Move) and stages and isinstance(stages[-1][-1][1], Move):

@@ -1,7 +1,7 @@
-"""Changes that are asked for on the dashboard's page: each is a ctl of its own, as if somebody had typed it.
+"""Runs the changes requested on the dashboard, each in its own ctl process, as if a user had typed it.
 
-So a change is planned, journalled and stopped as `ctl cluster` does it. Only verbs of `VERBS` can be asked
-for, and only with the options that stand there.
+So a change is planned, journalled and stopped exactly as by `ctl cluster`. Only the verbs and options listed
+in `VERBS` are allowed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ VERBS: Mapping[str, Mapping[str, Form]] = {
     "remove-node": {"node": "argument"},
     "set-config": {"name": "argument", "value": "argument"},
 }
-"""What a verb may be given: `--name=VALUE`, `--name`, or a word of its own, in this order."""
+"""The parameters of each verb, in order: `--name=VALUE`, `--name`, or a positional argument."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +51,8 @@ class Outcome:
 
 
 def words_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
-    """The verb and what it is given, for a command line, and what for standard input: others see the words of
-    a command, so a password is not among them. Raises UsageError for what `VERBS` does not have.
+    """The command line arguments and the standard input for `verb`. Passwords go to standard input, because
+    other users can see a command line. Raises UsageError for a verb or option that is not in `VERBS`.
     """
     forms = VERBS.get(verb)
     if forms is None:
@@ -75,7 +75,7 @@ def words_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
 def environment_of(
     credentials: Credentials, seeds: Sequence[Address], local: LocalCluster | None
 ) -> dict[str, str]:
-    """What tells another ctl which cluster is meant and how to get in, without showing it to other users."""
+    """The environment that passes the cluster and credentials to another ctl, hidden from other users."""
     tls = credentials.tls
     ours = {
         "SHOAL_DIR": str(local.directory.absolute()) if local else None,
@@ -95,12 +95,12 @@ def environment_of(
 
 
 class Changer:
-    """One command at a time. `running` is the verb that changes something now, `stopping` when it was asked
-    to end, and `outcome` how the last one ended.
+    """Runs one command at a time. `running` is the verb in progress, `stopping` says that it was asked to
+    stop, and `outcome` is how the last one ended.
     """
 
     def __init__(self, environment: Mapping[str, str], nursery: trio.Nursery, directory: Path) -> None:
-        """`directory` is a private one for the plan."""
+        """`directory` is a private directory for the plan file."""
         self._environment = environment
         self._nursery = nursery
         self._plan = directory / PLAN
@@ -112,7 +112,7 @@ class Changer:
         self.outcome: Outcome | None = None
 
     async def plan(self, verb: str, values: Mapping[str, str]) -> tuple[int, Outcome]:
-        """What the change would do, as --dry-run shows it, with a number for `run`. Raises CtlError."""
+        """A plan number for `run`, and the plan as --dry-run shows it. Raises CtlError."""
         words, typed = words_of(verb, values)
         async with self._planning:
             self._refuse_a_second()
@@ -123,21 +123,21 @@ class Changer:
             return self._planned, await self._call([words[0], *own, *words[1:]], told, typed)
 
     def run(self, number: int) -> None:
-        """Begins what was planned under that number. Raises CtlError when somebody has planned since."""
+        """Starts the plan with that number. Raises CtlError if a newer plan has been made since."""
         if number != self._planned or self._planning.locked() or not self._plan.exists():
             raise CtlError("this plan is not the latest", "Make the plan again.")
         self._begin(["apply", "--yes", "--json", str(self._plan)], "apply")
 
     def resume(self) -> None:
-        """Begins to finish what was stopped. Raises CtlError."""
+        """Starts to resume the stopped change. Raises CtlError."""
         self._begin(["resume", "--json"], "resume")
 
     def rollback(self) -> None:
-        """Begins to undo what was stopped. Raises CtlError."""
+        """Starts to roll back the stopped change. Raises CtlError."""
         self._begin(["rollback", "--yes", "--json"], "rollback")
 
     def stop(self) -> None:
-        """As Ctrl-C would: what is under way comes to a good end first. Raises CtlError."""
+        """Acts like Ctrl-C: the work in progress ends cleanly first. Raises CtlError."""
         if self._process is None:
             raise CtlError("nothing is running that was begun here", "Ctrl-C ends another ctl where it runs.")
         self.stopping = True
@@ -159,13 +159,13 @@ class Changer:
             self.running, self.stopping = None, False
 
     async def _call(self, words: list[str], told: str, typed: str = "") -> Outcome:
-        """Waits for its end; when it is cancelled itself, it stops the command and waits all the same."""
+        """Runs ctl and waits for it to exit. If cancelled, interrupts the process and still waits."""
         process = await trio.lowlevel.open_process(
             [*CTL, *words],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=self._environment,
-            start_new_session=True,  # a Ctrl-C in our terminal is for us to pass on, once
+            start_new_session=True,  # so it gets our terminal's Ctrl-C only once, from us
         )
         self._process = process
         printed = bytearray()
@@ -184,13 +184,13 @@ class Changer:
 
 async def _type(process: trio.Process, text: str) -> None:
     assert process.stdin is not None
-    with suppress(trio.BrokenResourceError):  # it has ended without reading, and says why
+    with suppress(trio.BrokenResourceError):  # it exited without reading; its output says why
         await process.stdin.send_all(text.encode())
     await process.stdin.aclose()
 
 
 async def _read(process: trio.Process, printed: bytearray) -> None:
-    """What it prints, until it has ended."""
+    """Collects the process's output in `printed` until it exits."""
     assert process.stdout is not None
     while part := await process.stdout.receive_some(READ_AT_ONCE):
         printed += part
@@ -198,7 +198,7 @@ async def _read(process: trio.Process, printed: bytearray) -> None:
 
 
 def document_of(printed: bytes) -> Mapping[str, Any]:
-    """The one document of --json. A command that was killed leaves none, or half of one."""
+    """Parses the document that --json prints. A killed command prints none, or only part of it."""
     try:
         document = json.loads(printed)
     except ValueError:

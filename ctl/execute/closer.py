@@ -1,4 +1,4 @@
-"""Closer looks for the dashboard: configuration, users, keys by slot, some keys, load by slot."""
+"""Detailed inspections for the dashboard: configuration, users, keys per slot, sampled keys, slot load."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from node.resp.client import LinkError, ReplyError
 SAMPLED_KEYS = 500
 TRACKED_S = 1
 TRACKED_SHARE = 10
-"""One of so many commands is looked at while keys are tracked: the page must not cost what it shows."""
+"""Key tracking samples one in this many commands, so that the dashboard adds little to the load it shows."""
 
 
 @dataclass(frozen=True)
 class Closer:
-    """What a closer look has found. `moving`: a ctl of this machine was moving slots meanwhile."""
+    """The findings of one inspection. `moving`: a ctl on this machine was moving slots meanwhile."""
 
     examination: Examination
     busiest: Sequence[BusySlot]
@@ -36,7 +36,7 @@ class Closer:
 
 
 class CloserLooks:
-    """Remembers the load of slots, of which two looks make a rate."""
+    """Keeps the previous load of each slot, to compute rates."""
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
@@ -44,14 +44,14 @@ class CloserLooks:
         self._loaded_s = 0.0
 
     async def look(self, snapshot: ClusterSnapshot) -> Closer | None:
-        """The cluster of `snapshot`; None when it cannot be told anything now."""
+        """Inspects the cluster of `snapshot`; None if that is not possible now."""
         addresses = [member.address for member in snapshot.members if member.address]
         try:
             inspected = await inspect(self._fleet, addresses)
             found = await examination_of(self._fleet, inspected, sample=SAMPLED_KEYS)
             loads = await self._loads_of(found)
             tracked = await self._tracked(found)
-        except (CtlError, LinkError, ReplyError):  # whoever does not answer is shown so by the ordinary looks
+        except (CtlError, LinkError, ReplyError):  # the regular polls already show unreachable nodes
             return None
         now_s = trio.current_time()
         busiest = busiest_slots(found, self._loads, loads, now_s - self._loaded_s)
@@ -70,7 +70,7 @@ class CloserLooks:
         )
 
     async def _loads_of(self, examination: Examination) -> SlotLoads:
-        """What each slot costs, of the primaries that count it."""
+        """The load of each slot, from the primaries that have slot statistics enabled."""
         found: dict[int, dict[str, int]] = {}
 
         async def one(member: Member) -> None:

@@ -1,10 +1,10 @@
-"""Keys that more than one node holds: which they are, and whether their copies are the same.
+"""Finds keys that more than one node holds, and compares their copies.
 
-A node serves a key of a slot that it does not own only after ASKING, and only while it imports the slot.
-Where it does not, nothing but the key's name is known (`Copy` without a digest).
+A node serves a key in a slot that it does not own only after ASKING, and only while it imports the slot.
+Otherwise only the key's name is known (a `Copy` without a digest).
 
-The digest of a copy is that of its DUMP payload, without version and checksum. Sets, hashes and sorted sets
-have no order of their own there (each server draws another hash seed), so theirs is that of their members.
+A copy's digest is the hash of its DUMP payload without version and checksum. Sets, hashes and sorted sets
+have no fixed order in a payload (each server has its own hash seed), so their sorted members are hashed.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ async def keys_of(fleet: Fleet, address: Address, slot: int, limit: int, *, db: 
 async def asking(
     fleet: Fleet, address: Address, commands: Sequence[Sequence[str | int | bytes]], *, db: int
 ) -> list[Reply]:
-    """Replies of `commands`, each after an ASKING, which holds for one command only. Raises LinkError."""
+    """The replies to `commands`. Each gets its own ASKING, which covers one command. Raises LinkError."""
     interleaved: list[Sequence[str | int | bytes]] = []
     for command in commands:
         interleaved += [("ASKING",), command]
@@ -70,8 +70,8 @@ async def asking(
 
 
 async def read_copy(fleet: Fleet, address: Address, node_id: str, key: bytes, *, db: int) -> Copy:
-    """What the node tells of its copy. Raises LinkError."""
-    # OBJECT first, since reading a key makes it used just now.
+    """Describes the node's copy of `key`. Raises LinkError."""
+    # OBJECT comes first, since reading a key resets its idle time.
     questions = [("OBJECT", "IDLETIME", key), ("TYPE", key), ("DUMP", key), ("PTTL", key)]
     idle, kind, dump, ttl = await asking(fleet, address, questions, db=db)
     if not isinstance(dump, bytes):
@@ -99,7 +99,7 @@ async def _digest(fleet: Fleet, address: Address, key: bytes, kind: bytes, dump:
 
 
 def _members(kind: bytes, reply: Reply) -> list[bytes]:
-    """Members, or pairs, framed by their lengths and in an order of their own."""
+    """The members or pairs, length-prefixed and sorted."""
     assert isinstance(reply, list), reply
     words = [word for word in reply if isinstance(word, bytes)]
     framed = [b"%d:%b" % (len(word), word) for word in words]

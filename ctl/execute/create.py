@@ -1,4 +1,4 @@
-"""Makes a cluster: of local processes that it starts, or of nodes that run already."""
+"""Creates a cluster, from local processes that ctl starts or from nodes that are already running."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ EXISTS = "The cluster already exists and is healthy."
 
 @dataclass(frozen=True, slots=True)
 class LocalSpec:
-    """What `ctl cluster create` without addresses was asked for."""
+    """The options of `ctl cluster create` when no addresses are given."""
 
     directory: Path
     host: str
@@ -50,8 +50,8 @@ async def create_local(
 ) -> tuple[LocalCluster, ClusterSnapshot]:
     """Starts the nodes and joins them. Raises CtlError.
 
-    Whatever stops it half-way, no process is left running. Ctrl-C (a cancellation) removes the files as well;
-    after an error they stay, for their logs, until `destroy` or the next creation.
+    If it stops half-way, no process is left running. Ctrl-C (a cancellation) also removes the files. After an
+    error they are kept for their logs, until `destroy` or the next `create`.
     """
     spec = replace(spec, host=await ip_of(spec.host))
     primary_count(spec.node_count, spec.replicas)
@@ -65,7 +65,7 @@ async def create_local(
 def choose_ports(
     host: str, wanted: int | None, count: int, use: ports.Use, on_event: OnEvent
 ) -> Sequence[int]:
-    """A run of free ports, with a note when they are not those that one would expect. Raises CtlError."""
+    """Consecutive free ports; reports a note if they are not the default ones. Raises CtlError."""
     base_port, in_the_way = ports.choose_base_port(host, wanted, count, use)
     chosen = range(base_port, base_port + count)
     if in_the_way:
@@ -75,7 +75,7 @@ def choose_ports(
 
 
 async def or_give_up(cluster: LocalCluster, making: Awaitable[Made]) -> Made:
-    """What `making` returns. When it fails, no process of `cluster` is left running: see `create_local`."""
+    """Awaits `making`. If it fails, stops all processes of `cluster`: see `create_local`."""
     try:
         return await making
     except CtlError as error:
@@ -92,7 +92,7 @@ async def or_give_up(cluster: LocalCluster, making: Awaitable[Made]) -> Made:
 
 
 async def ip_of(host: str) -> str:
-    """Raises UsageError for no host."""
+    """Raises UsageError for an unknown host."""
     try:
         return (await resolve([Address(host, 0)]))[0].host
     except UnreachableError:
@@ -100,7 +100,7 @@ async def ip_of(host: str) -> str:
 
 
 def refuse_existing(directory: Path) -> None:
-    """A creation that failed leaves only logs and may be tried again; what else is there is in use.
+    """Refuses a directory that is in use. A failed creation leaves only logs, and is removed for a retry.
 
     Raises CtlError.
     """
@@ -124,7 +124,7 @@ def refuse_existing(directory: Path) -> None:
 
 
 def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Credentials:
-    """Nodes that are given a password are talked to with it. Raises UsageError."""
+    """Uses the nodes' `requirepass` as ctl's password, unless one was given. Raises UsageError."""
     password = dict(directives).get("requirepass", "")
     try:
         words = shlex.split(password)
@@ -159,7 +159,7 @@ async def _start_and_join(
 
 
 async def _give_up(cluster: LocalCluster) -> None:
-    """Stops what was started, as the record has it, and marks the record."""
+    """Stops the processes listed in the cluster's record, and marks the record as failed."""
     with trio.CancelScope(shield=True):
         recorded = local.load(cluster.directory) or cluster
         await local.stop(recorded.nodes, timeout_s=CLEAN_UP_TIMEOUT_S, kill=True)
@@ -171,7 +171,7 @@ def _logs_hint(cluster: LocalCluster) -> str:
 
 
 async def resolve(addresses: Iterable[Address]) -> list[Address]:
-    """With IP addresses for host names, for CLUSTER MEET. Raises UnreachableError, UsageError."""
+    """Replaces host names with IP addresses, for CLUSTER MEET. Raises UnreachableError, UsageError."""
     resolved: list[Address] = []
     for address in addresses:
         try:
@@ -189,9 +189,9 @@ async def resolve(addresses: Iterable[Address]) -> list[Address]:
 async def find_existing(
     fleet: Fleet, addresses: Sequence[Address], on_event: OnEvent, *, timeout_s: float
 ) -> ClusterSnapshot | None:
-    """The cluster that these nodes are already, once it is well; None where none of them is in a cluster.
+    """The cluster that these nodes already form, once it is healthy; None if none of them is in a cluster.
 
-    Raises CtlError when it is not well in time, or has other nodes too.
+    Raises CtlError if it does not become healthy in time, or has other nodes too.
     """
     found = await gather_only(fleet, addresses)
     if not any(map(in_cluster, found.views)):
@@ -202,9 +202,9 @@ async def find_existing(
 
 
 def existing_local(spec: LocalSpec) -> LocalCluster | None:
-    """The cluster of the directory that was asked for; None where there is none.
+    """The requested cluster if its directory already holds it; None if the directory holds no cluster.
 
-    Raises CtlError when there is another one.
+    Raises CtlError if it holds a different one.
     """
     cluster = local.load(spec.directory)
     if cluster is None or cluster.phase != "ready":

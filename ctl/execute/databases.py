@@ -14,13 +14,13 @@ KEYSPACE = ("INFO", "keyspace")
 
 
 async def filled_databases(fleet: Fleet, address: Address) -> dict[int, int]:
-    """How many keys each database of a node has that has any. Raises CtlError, LinkError."""
+    """The key count of each non-empty database of a node. Raises CtlError, LinkError."""
     [reply] = await fleet.pipeline(address, [KEYSPACE])
     return filled_by(address, reply)
 
 
 def filled_by(address: Address, reply: Reply) -> dict[int, int]:
-    """The same of a reply to KEYSPACE. Raises CtlError."""
+    """Like `filled_databases`, from a reply to `KEYSPACE`. Raises CtlError."""
     if isinstance(reply, ReplyError):
         raise refused(address, "INFO keyspace", reply)
     assert isinstance(reply, bytes), reply
@@ -28,7 +28,7 @@ def filled_by(address: Address, reply: Reply) -> dict[int, int]:
 
 
 async def database_count(fleet: Fleet, primaries: Iterable[Address]) -> int:
-    """How many databases all of these nodes have: 1 where they do not tell, as Redis. Raises LinkError."""
+    """The nodes' smallest database count; 1 if a node reports none, as Redis does. Raises LinkError."""
     counts = []
     for address in primaries:
         match await fleet.pipeline(address, [("CONFIG", "GET", "cluster-databases")]):
@@ -40,14 +40,14 @@ async def database_count(fleet: Fleet, primaries: Iterable[Address]) -> int:
 
 
 async def require_databases(fleet: Fleet, source: Address, target: Address) -> None:
-    """Raises CtlError where `source` has keys in a database that `target` does not have; LinkError."""
+    """Raises CtlError if `source` has keys in a database that `target` lacks; also LinkError."""
     for db in await filled_databases(fleet, source):
         await require_database(fleet, source, target, db)
 
 
 async def require_database(fleet: Fleet, source: Address, target: Address, db: int) -> None:
-    """To be asked before a key goes there: some versions of Valkey store it in another database if there is
-    none of that number. Raises CtlError, LinkError.
+    """Checks that `target` has database `db`. Call it before moving a key: some versions of Valkey otherwise
+    store the key in another database. Raises CtlError, LinkError.
     """
     try:
         await fleet.client(target, db=db)

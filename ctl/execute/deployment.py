@@ -1,7 +1,7 @@
-"""The processes that a change is made to: how they are found, and spoken to.
+"""The processes that a change applies to: how ctl finds them and connects to them.
 
-Here are the nodes of a cluster, which all take the same login. A primary with its replicas and sentinels is
-in `ctl.execute.sentinel.deployment`.
+This module covers the nodes of a cluster, which all accept the same login. For a primary with replicas and
+sentinels, see `ctl.execute.sentinel.deployment`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ctl.snapshot import Address, ClusterSnapshot
 
 
 class Deployment:
-    """A cluster. `program` is what its verbs begin with."""
+    """A cluster. `program` is the command that precedes its verbs."""
 
     program = "ctl cluster"
 
@@ -37,11 +37,11 @@ class Deployment:
 
     @property
     def fleets(self) -> Mapping[str, Fleet]:
-        """By whom they lead to, NODES or SENTINELS."""
+        """The fleets by the kind of process that they connect to: NODES or SENTINELS."""
         return {NODES: self.fleet}
 
     def fleet_of(self, _node: Address) -> Fleet:
-        """The one that leads there."""
+        """The fleet that connects to this node."""
         return self.fleet
 
     async def look(self, seeds: Iterable[Address], *, patience_s: float | None = None) -> ClusterSnapshot:
@@ -49,15 +49,15 @@ class Deployment:
         return await gather(self.fleet, seeds, patience_s=patience_s)
 
     def config_command(self, _node: Address) -> tuple[str, ...]:
-        """What stands before GET and SET, for the directives of this node."""
+        """The command that precedes GET and SET for this node's directives."""
         return CONFIG
 
     def rewrite_command(self, _node: Address) -> tuple[str, ...]:
-        """What makes this node write its directives to its file."""
+        """The command that makes this node write its directives to its file."""
         return (*CONFIG, "REWRITE")
 
     async def settings(self, snapshot: ClusterSnapshot, names: Sequence[str]) -> dict[str, dict[str, str]]:
-        """As `current_settings`, of all members of `snapshot` that answer. Raises CtlError."""
+        """Like `current_settings`, for all reachable members of `snapshot`. Raises CtlError."""
         found: dict[str, dict[str, str]] = {}
         for view in snapshot.views:
             fleet, command = self.fleet_of(view.address), self.config_command(view.address)
@@ -65,17 +65,17 @@ class Deployment:
         return found
 
     async def save(self, node: Address) -> None:
-        """Has it write its users and settings to its own files. Raises CtlError where it has none."""
+        """Makes the node save its users and settings to its files. Raises CtlError if it has no files."""
         await save(self.fleet, node)
 
     def lockable(self, snapshot: ClusterSnapshot) -> tuple[Address, ...]:
-        """Where a lock may be kept."""
+        """The nodes that can hold the lock."""
         return tuple(member.view.address for member in snapshot.primaries if member.view)
 
     async def renew_logins(
         self, _snapshot: ClusterSnapshot, _user: str, _wanted: Collection[str], _password: str | None
     ) -> str:
-        """Whoever else logs in at the nodes as `user` does so with `password`, unless it has one whose
-        hash is `wanted`. Returns what is missing for that, a phrase.
+        """Switches other processes that log in to the nodes as `user` to `password`, unless the hash of their
+        current password is in `wanted`. Returns a phrase that says what is still missing.
         """
         return ""

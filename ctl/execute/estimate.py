@@ -1,9 +1,9 @@
-"""What a move will cost: its keys, counted, and its bytes, from the nodes' own statistics or from a sample.
+"""Estimates the cost of a move: counts its keys, and takes its bytes from node statistics or from a sample.
 
-Keys come from CLUSTER COUNTKEYSINSLOT, asked of each database; those of many slots that the node owns from
-one CLUSTER SLOT-STATS, where it has that (Valkey 8 and Shoal). Bytes come from the same command where it
-tells `memory-bytes`, else from some keys of some of the slots: MEMORY USAGE, or the length of DUMP where a
-node has no such command.
+Key counts come from CLUSTER COUNTKEYSINSLOT in each database. For many slots that the node owns, they come
+from CLUSTER SLOT-STATS where available (Valkey 8 and Shoal). Bytes come from SLOT-STATS too if it reports
+`memory-bytes`. Otherwise they come from a sample of keys: MEMORY USAGE, or the length of DUMP if the node
+lacks that command.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
 
 COUNT_AT_ONCE = 1000
-SLOTS_AT_ONCE = 512  # whose figures take a node less than a millisecond, on a slow machine too
+SLOTS_AT_ONCE = 512  # a node reports on this many in under a millisecond, even on a slow machine
 MANY_SLOTS = 32
-"""From here on they are asked for together."""
+"""From this many slots on, their key counts are fetched together."""
 SAMPLE_SLOTS = 200
 SAMPLE_KEYS = 5
 RANGES_MAX = 16
@@ -36,7 +36,7 @@ Loads = dict[int, dict[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """`moves` with what they cost; `atomic` when every pair of nodes can hand slots over in one step."""
+    """`moves` with their costs; `atomic` if every pair of nodes supports atomic migration."""
 
     moves: tuple[Move, ...]
     atomic: bool
@@ -71,7 +71,7 @@ def _address(snapshot: ClusterSnapshot, node: str) -> Address:
 
 
 async def count_keys(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int, int]:
-    """Keys by slot, of all databases. Raises CtlError, LinkError."""
+    """The key count of each slot, over all databases. Raises CtlError, LinkError."""
     told = await slot_stats(fleet, address, slots) if len(slots) >= MANY_SLOTS else None
     counts = {slot: told[slot]["key-count"] for slot in slots if slot in told} if told else {}
     ordered = [slot for slot in slots if slot not in counts]
@@ -87,9 +87,9 @@ async def count_keys(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int
 
 
 async def slot_stats(fleet: Fleet, address: Address, slots: SlotSet) -> Loads | None:
-    """What CLUSTER SLOT-STATS tells of `slots` and perhaps others that the node owns, by slot and name.
+    """The metrics of CLUSTER SLOT-STATS by slot and name, for `slots` and perhaps others that the node owns.
 
-    None where the node has none. Raises LinkError.
+    None if the node lacks the command. Raises LinkError.
     """
     ranges = slots.ranges()
     if len(ranges) > RANGES_MAX:
@@ -129,12 +129,12 @@ async def _bytes_of(fleet: Fleet, address: Address, slots: SlotSet, counts: dict
 
 
 async def mean_key_bytes(fleet: Fleet, address: Address, slots: Sequence[int]) -> float | None:
-    """Of some keys of some of `slots`; the same ones each time. None where the node cannot tell."""
+    """The mean size of a sample of keys from `slots`, the same sample each time. None if unknown."""
     chosen = random.Random(0).sample(list(slots), min(len(slots), SAMPLE_SLOTS))
     filled = await filled_databases(fleet, address)
     if not filled:
         return None
-    db = max(filled, key=lambda db: filled[db])  # the others' are taken to be like those of the largest
+    db = max(filled, key=lambda db: filled[db])  # assumes that the other databases resemble the largest
     listed = await fleet.pipeline(
         address, [("CLUSTER", "GETKEYSINSLOT", slot, SAMPLE_KEYS) for slot in chosen], db=db
     )

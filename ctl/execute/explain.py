@@ -1,4 +1,4 @@
-"""Asks the nodes what an explanation rests on: the key, the keys of the slot, reports of failure."""
+"""Asks the nodes for the facts that an explanation needs: the key, the slot's keys, failure reports."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LISTED_KEYS = 10_000
 
 
 async def count_keys(fleet: Fleet, snapshot: ClusterSnapshot, slot: int) -> dict[str, int]:
-    """Keys of `slot` by the id of the primary that holds them; those that cannot tell are left out."""
+    """The key count of `slot` on each primary, by node id. Primaries that cannot report it are left out."""
     counts: dict[str, int] = {}
 
     async def one(member: Member, view: NodeView) -> None:
@@ -32,7 +32,7 @@ async def count_keys(fleet: Fleet, snapshot: ClusterSnapshot, slot: int) -> dict
 
 
 async def failure_reports(fleet: Fleet, snapshot: ClusterSnapshot, node_id: str) -> dict[str, int]:
-    """Reports about a node that each other counts, by the id of who was asked."""
+    """The number of failure reports that each other node holds about `node_id`, by that other node's id."""
     reports: dict[str, int] = {}
 
     async def one(view: NodeView) -> None:
@@ -51,7 +51,7 @@ async def failure_reports(fleet: Fleet, snapshot: ClusterSnapshot, node_id: str)
 async def find_key(
     fleet: Fleet, snapshot: ClusterSnapshot, key: bytes, slot: int, counts: dict[str, int], db: int
 ) -> list[KeyCopy]:
-    """What each answering node says of the key in a database, in the order of members."""
+    """What each reachable node reports about the key in database `db`, in the order of the members."""
     copies: dict[str, KeyCopy] = {}
 
     async def one(member: Member, view: NodeView) -> None:
@@ -71,9 +71,7 @@ async def find_key(
 
 
 async def _at_primary(fleet: Fleet, view: NodeView, key: bytes, slot: int, held: int, db: int) -> KeyCopy:
-    """Read where the node serves the slot; where it does not, all that can be told is whether the name is
-    among its keys.
-    """
+    """Reads the key if the node serves the slot. Otherwise only checks whether the node lists the key."""
     node_id = view.myself.node_id
     kind, ttl, encoding, size = await asking(
         fleet,
@@ -99,7 +97,7 @@ async def _at_primary(fleet: Fleet, view: NodeView, key: bytes, slot: int, held:
 
 
 async def _at_replica(fleet: Fleet, view: NodeView, key: bytes, db: int) -> KeyCopy:
-    """READONLY makes it serve the slots of its primary."""
+    """READONLY makes the replica serve its primary's slots."""
     questions = [("READONLY",), ("TYPE", key), ("READWRITE",)]
     _, kind, _ = await fleet.pipeline(view.address, questions, db=db)
     if isinstance(kind, ReplyError):

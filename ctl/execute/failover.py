@@ -1,8 +1,8 @@
-"""Carries a fail-over out and measures what clients feel: how long writes to the shard were not acknowledged.
+"""Runs a fail-over and measures what clients see: how long writes to the shard were not acknowledged.
 
-While the promotion runs, a probe writes a key of the shard again and again, following MOVED like any client.
-The longest time between two acknowledged writes is what a client would have waited; without a fail-over it is
-that of a round trip and the probe's pause.
+During the promotion, a probe keeps writing a key of the shard and follows MOVED like any client. The longest
+gap between two acknowledged writes is how long a client would have waited. Without a fail-over, the gap is
+one round trip plus the probe's pause.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ PROBE_EVERY_S = 0.002
 PROBE_TTL_S = 60
 PROBE_START_S = 1.0
 INTRODUCE_S = 3.0
-# A node says OK to CLUSTER FAILOVER, and gives up in silence after five seconds.
+# A node replies OK to CLUSTER FAILOVER, and silently gives up after five seconds.
 ASK_AGAIN_S = 6.0
 LOOK_EVERY_S = 0.02
-# What a replica says whose primary failed, and also one that has no bus link to it at this moment.
+# A replica replies this if its primary has failed, but also if it briefly has no bus link to it.
 NO_LINK = "Master is down or failed"
 UNDONE = "the other nodes have undone the takeover by"
 WHY_UNDONE = "redis-server counted the votes of its last election"
@@ -54,7 +54,7 @@ class FailoverReport:
 class Probe:
     """Writes a key of the shard until stopped; `longest_gap_s` is the longest time without a success.
 
-    `members` are those that may serve it, the primary first.
+    `members` are the nodes that may serve the key, the primary first.
     """
 
     def __init__(self, fleet: Fleet, members: Iterable[Member]) -> None:
@@ -69,7 +69,7 @@ class Probe:
         self.longest_gap_s = 0.0
 
     async def run(self) -> None:
-        """Until cancelled; then the key is deleted. Errors of nodes are what it is there to see."""
+        """Runs until cancelled, then deletes the key. Node errors are expected: they are what it measures."""
         if self._key is None:
             return
         try:
@@ -84,9 +84,7 @@ class Probe:
                 await self._clean_up(self._key)
 
     def begin(self) -> float:
-        """The fail-over starts now, at the time returned: what was before (the first connection) does not
-        count.
-        """
+        """Marks the start of the fail-over and returns its time. Earlier gaps (connecting) do not count."""
         now = trio.current_time()
         self.longest_gap_s = 0.0
         if not self.successes:
@@ -109,7 +107,7 @@ class Probe:
             if error.code == "MOVED":
                 moved_to = _moved_to(error.text, self._places[0])
                 self._places = [moved_to, *(place for place in self._places if place != moved_to)]
-            elif error.code == "READONLY":  # of a replica that is in no cluster
+            elif error.code == "READONLY":  # from a replica outside cluster mode
                 self._places = [*self._places[1:], self._places[0]]
         except LinkError:
             await self._leave()
@@ -127,13 +125,13 @@ class Probe:
             await client.call("DEL", key)
             await client.aclose()
         except (LinkError, ReplyError):
-            return  # it expires
+            return  # the key expires anyway
         finally:
             await self._leave()
 
 
 def _moved_to(text: str, asked: Address) -> Address:
-    """The address of `MOVED 3999 host:port`; an empty host is that of the node that was asked."""
+    """The address in `MOVED 3999 host:port`; an empty host means the node that was asked."""
     where = text.split()[2]
     return Address(asked.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
 
@@ -146,10 +144,10 @@ async def run_failover(
     *,
     timeout_s: float,
 ) -> FailoverReport:
-    """Promotes, and returns when every one of `observers` that answers agrees and writes go through.
+    """Promotes the replica, and returns once all reachable `observers` agree and writes succeed.
 
-    A promotion that the others undo is repeated, and the time until then is added to `timeout_s`. Raises
-    CtlError when the node refuses or the time is over.
+    If the other nodes undo the promotion, it is repeated, and the wait for that is added to `timeout_s`.
+    Raises CtlError if the node refuses or on a timeout.
     """
     probe = Probe(fleet, (failover.primary, failover.replica))
     last_step = ""
@@ -190,7 +188,7 @@ async def _promote(
     has_slots = bool(failover.primary.line.slots)
     if has_slots and failover.primary.healthy:
         progress("the probe has written nothing yet")
-        # Connecting is not to be counted as refusal.
+        # The time to connect must not count as refused writes.
         with trio.move_on_after(PROBE_START_S):
             await probe.wrote_since(0)
     started = probe.begin()
@@ -220,7 +218,7 @@ async def _take_over(
     observers: list[Address],
     progress: Callable[[str], None],
 ) -> float | None:
-    """Has it promoted, and returns the time of that when all agree; None when the others have undone it."""
+    """Promotes the replica and waits until all agree. Returns the promotion's time; None if it was undone."""
     was_linked = failover.replica.link_state == "up"
     while True:
         await _command(failover, fleet, replica)
@@ -244,11 +242,11 @@ async def _introduce(
     observers: list[Address],
     progress: Callable[[str], None],
 ) -> None:
-    """Returns when all know the replica as what it is, or after a while.
+    """Waits up to `INTRODUCE_S` until all nodes know whose replica this node is.
 
-    Soon after another fail-over they may not: then voters deny it their votes as "a master node", the primary
-    ignores its request, and the replica may try again only after twice the node time-out. A MEET makes it
-    tell them now. A node that stays behind does not hold up the fail-over: a majority may do without it.
+    Soon after another fail-over they may not. Voters then refuse it as "a master node", the primary ignores
+    its request, and the replica can only retry after twice the node time-out. A MEET updates them at once. A
+    node that lags does not block the fail-over: a majority may be reached without it.
     """
     told: set[Address] = set()
     with trio.move_on_after(INTRODUCE_S):
@@ -270,7 +268,7 @@ async def _introduce(
 
 
 async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:
-    """Sends CLUSTER FAILOVER. A replica whose bus link to its primary is just being made anew refuses it."""
+    """Sends CLUSTER FAILOVER. Retries while the replica refuses because its bus link is reconnecting."""
     deadline = trio.current_time() + INTRODUCE_S
     while True:
         try:
@@ -283,7 +281,7 @@ async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:
 
 
 async def _send(fleet: Fleet, node: Address, *words: str) -> None:
-    """A node that loads takes the command after that."""
+    """Sends a command, and retries while the node is loading."""
     while True:
         try:
             await fleet.call(node, *words)
@@ -297,8 +295,8 @@ async def _send(fleet: Fleet, node: Address, *words: str) -> None:
 
 
 async def _becomes_primary(fleet: Fleet, address: Address, *, was_linked: bool) -> bool:
-    """Returns when it is. False for a replica that has lost the link to its primary since it was asked: it
-    has taken over, and the others have made it a replica again within milliseconds.
+    """Waits until the node is a primary. False if it is a replica that has lost its link since the command:
+    it took over, and the other nodes made it a replica again within milliseconds.
     """
     while True:
         try:

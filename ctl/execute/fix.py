@@ -1,7 +1,7 @@
-"""What `ctl cluster fix` does: looks closely, and carries the repairs out.
+"""The work of `ctl cluster fix`: inspects the cluster and carries out the repairs.
 
-Repairs need no journal. Each is read off the cluster itself, so a fix that was stopped is finished by the
-next one.
+Repairs need no journal. Each is derived from the cluster's state, so the next fix finishes an interrupted
+one.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ LOOK_EVERY_S = 0.2
 
 
 async def settled_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patience_s: float) -> Inspection:
-    """The cluster, looked at again for `patience_s` while there is something that may pass by itself."""
+    """Inspects the cluster, and repeats for up to `patience_s` while a finding may be transient."""
     with trio.move_on_after(patience_s) as patience:
         while True:
             with trio.CancelScope(shield=True):
@@ -53,7 +53,7 @@ async def settled_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patien
 
 
 async def collisions_of(fleet: Fleet, looked: Inspection) -> list[Collision]:
-    """Keys that are on several nodes, in slots that are open, uncovered or hold strays."""
+    """Keys that are on several nodes, in slots that are open, uncovered or have stray keys."""
     slots = open_anywhere(looked) | set(looked.snapshot.uncovered)
     for by_slot in strays(looked).values():
         slots |= by_slot.keys()
@@ -74,7 +74,7 @@ async def carry_out(
     *,
     timeout_s: float,
 ) -> None:
-    """Does the repairs in order. Raises CtlError; what was done until then stays done, and is well."""
+    """Runs the repairs in order. Raises CtlError; the repairs completed until then remain valid."""
 
     def say(missing: str) -> None:
         on_event(Waiting(missing))
@@ -86,7 +86,7 @@ async def carry_out(
             title = step_title(step, change.roster)
             on_event(StageStarted(title))
             started = trio.current_time()
-            # A step leaves slots open for moments only it can explain, so Ctrl-C waits for its end.
+            # A step briefly leaves slots in a state that only it understands, so Ctrl-C waits for its end.
             with trio.CancelScope(shield=True):
                 await _do(site, step)
             on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
@@ -109,7 +109,7 @@ async def _lock_if_possible(
     on_event: OnEvent,
     say: Callable[[str], None],
 ) -> AsyncIterator[Callable[[], None]]:
-    """The cluster's lock, or none where the cluster refuses the write that takes it, as a broken one may."""
+    """Takes the cluster's lock. Runs without it if the cluster refuses writes, as a broken one may."""
     snapshot = await gather(fleet, seeds)
     if key_slot(LOCK_KEY) in snapshot.uncovered or not all(view.state_ok for view in snapshot.views):
         on_event(

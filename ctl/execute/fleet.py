@@ -1,7 +1,7 @@
-"""Connections to the nodes of a cluster: one each, made when first needed, kept for the length of a verb.
+"""Connections to the nodes of a cluster: one per node, opened on first use and kept while a verb runs.
 
-Where commands to one node are to run side by side, though each waits for something there, they get a `lane`
-each, a connection of their own. So does each database: a connection keeps to the one that it has selected.
+Blocking commands that must run concurrently on one node each get a `lane`, which is a separate connection.
+Each database gets its own connection too, so a connection never changes its selected database.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from ctl.snapshot import Address
 from node.resp.client import Client, Reply, ReplyError
 
 DEFAULT_TIMEOUT_S = 5.0
-# Errors of something that passes: a node loads, a fail-over or a move of keys is under way, a link broke.
+# Transient errors: a node is loading, a fail-over or key migration is in progress, or a link broke.
 PASSING_ERRORS = ("IOERR", "TRYAGAIN", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "BUSY")
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What to authenticate with, and over what; no password, no AUTH, and without `tls` in the clear."""
+    """The login and transport. Without a password there is no AUTH; without `tls` nothing is encrypted."""
 
     user: str | None = None
     password: str | None = None
@@ -33,19 +33,19 @@ class Credentials:
 
 
 def for_redis_cli(credentials: Credentials) -> str:
-    """The same as options of redis-cli, for a shell. The password is asked for, and not shown."""
+    """The credentials as shell-quoted options for redis-cli. The password is prompted for, not shown."""
     user = ["--user", shlex.quote(credentials.user)] if credentials.user else []
     asks = ["--askpass"] if credentials.password else []
     return " ".join([*user, *asks, *([credentials.tls.for_redis_cli()] if credentials.tls else [])])
 
 
 class Fleet:
-    """Calls by address. Raises what `node.resp.client.Client` raises; a broken connection is made anew next
-    time.
+    """Sends commands to nodes by address. Raises the errors of `node.resp.client.Client`. A broken connection
+    is reopened on the next call.
     """
 
     def __init__(self, credentials: Credentials, *, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
-        """Raises UsageError for certificates that are of no use."""
+        """Raises UsageError for unusable certificates."""
         self._credentials = credentials
         self._former: str | None = None
         self._timeout_s = timeout_s
@@ -55,16 +55,16 @@ class Fleet:
 
     @property
     def credentials(self) -> Credentials:
-        """What it logs in with."""
+        """The credentials that the fleet logs in with."""
         return self._credentials
 
     @property
     def secure(self) -> bool:
-        """Whether it speaks TLS."""
+        """Whether the connections use TLS."""
         return self._tls is not None
 
     async def client(self, address: Address, lane: int = 0, db: int = 0) -> Client:
-        """Also raises ReplyError where the node has no such database."""
+        """Also raises ReplyError if the node has no such database."""
         where = (address, lane, db)
         async with self._locks.setdefault(where, trio.Lock()):
             known = self._clients.get(where)
@@ -76,7 +76,7 @@ class Fleet:
             return known
 
     async def connect(self, address: Address) -> Client:
-        """A connection of the caller's own, that the caller closes."""
+        """A new, unshared connection, which the caller must close."""
         try:
             return await self._connect(address, self._credentials.password)
         except ReplyError as error:
@@ -95,12 +95,12 @@ class Fleet:
         )
 
     async def log_in(self, password: str, former: str | None) -> None:
-        """Anew and from now on with `password`, or with the `former` one at a node that refuses it."""
+        """Reconnects with `password` from now on; falls back to `former` on a node that refuses it."""
         self._credentials, self._former = replace(self._credentials, password=password), former
         await self.disconnect()
 
     async def disconnect(self, node: Address | None = None) -> None:
-        """From this node or from all; the next command connects anew."""
+        """Closes the connections to `node`, or to all nodes; the next command reconnects."""
         for client in [client for where, client in self._clients.items() if node in (where[0], None)]:
             await client.aclose()
 
@@ -138,7 +138,7 @@ async def _select(client: Client, db: int) -> None:
 
 
 async def concurrently(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
-    """Runs all at the same time. The first to fail cancels the others, and its exception is raised bare."""
+    """Runs the tasks concurrently. The first failure cancels the others and is raised without a group."""
     try:
         async with trio.open_nursery() as nursery:
             for task in tasks:
@@ -148,7 +148,7 @@ async def concurrently(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
 
 
 def telling(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The one exception of a group to report: a cancellation only when there is nothing else."""
+    """Picks the exception to report from a group: a cancellation only if there is nothing else."""
     leaves = list(_leaves(group))
     return next((leaf for leaf in leaves if not isinstance(leaf, trio.Cancelled)), leaves[0])
 

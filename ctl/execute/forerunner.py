@@ -1,7 +1,7 @@
-"""The process that forks nodes (node.app.together), begun before ctl has loaded its own modules.
+"""Starts the process that forks nodes (node.app.together) before ctl has imported its own modules.
 
-Each takes as long for that as the other, so side by side it is half the time. It is told which nodes to fork
-once that is known, and ends by itself when ctl ends without a word to it.
+Both processes need about as long for their imports, so running them in parallel halves the time. The process
+gets the list of nodes once that is known, and exits by itself if ctl exits without sending one.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from subprocess import PIPE, Popen
 from typing import NamedTuple
 
 OWN_SERVER = (sys.executable, "-P", "-m", "node")
-_FORKING = (*OWN_SERVER, "together", " " * 1024)  # room in which `ps` shows the arguments of each node
+_FORKING = (*OWN_SERVER, "together", " " * 1024)  # space in which `ps` shows the arguments of each node
 _STARTING = {"cluster create": 1, "sentinel create": 2}
-"""What starts nodes, and how many times: sentinels follow when the servers are ready."""
+"""The commands that start nodes, and in how many rounds: sentinels start once the servers are ready."""
 _OTHERWISE = {"--help", "-h", "--server"}
 
 
 class Forking(NamedTuple):
-    """The process, and the file of what it complains of."""
+    """The forking process, and the descriptor of the file that holds its standard error."""
 
     process: Popen[bytes]
     complaints: int
@@ -30,8 +30,8 @@ _begun: list[Forking] = []
 
 
 def begin_for(words: Sequence[str]) -> None:
-    """If ctl, called with these arguments, is going to start nodes of ours."""
-    named = any(":" in word for word in words)  # nodes that run already
+    """Starts the forking processes early if ctl, with these arguments, is going to start Shoal nodes."""
+    named = any(":" in word for word in words)  # addresses of nodes that are already running
     if not (named or _OTHERWISE.intersection(words)):
         _begun.extend(begin(_FORKING) for _ in range(_STARTING.get(" ".join(words[:2]), 0)))
 
@@ -45,15 +45,15 @@ def begin(command: Sequence[str]) -> Forking:
 
 
 def _unnamed_file() -> int:
-    """In memory; on disk where Python was built for systems that had no such files."""
+    """A file in memory; on disk if Python was built without `memfd_create`."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create("complaints")
-    from tempfile import TemporaryFile  # a start need not wait for it
+    from tempfile import TemporaryFile  # imported late, to keep start-up fast
 
     with TemporaryFile() as file:
         return os.dup(file.fileno())
 
 
 def begun() -> Forking:
-    """That which was begun, or one that begins now. Raises OSError."""
+    """A process that was started early, or else a new one. Raises OSError."""
     return _begun.pop() if _begun else begin(_FORKING)

@@ -1,4 +1,4 @@
-"""How much memory may still be taken here, before something is started that needs much."""
+"""How much memory is available here; checked before starting something that needs a lot."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ CGROUP = Path("/sys/fs/cgroup")
 
 
 def free_bytes() -> int | None:
-    """Of the machine, or what is left to the container that we are in, if that is less; None: nobody says."""
+    """The memory available on the machine or in our container, whichever is less; None if unknown."""
     return min(filter(None, (_of_the_machine(), _of_the_container())), default=None)
 
 
@@ -22,7 +22,7 @@ def _of_the_machine() -> int | None:
 
 
 def _of_the_container() -> int | None:
-    """Files that are cached count as used there, and give way."""
+    """The cgroup counts cached files as used, but they can be evicted, so they count as free here."""
     try:
         limit, used = (CGROUP / "memory.max").read_text(), (CGROUP / "memory.current").read_text()
         told = dict(line.split() for line in (CGROUP / "memory.stat").read_text().splitlines())

@@ -1,10 +1,10 @@
-"""Who may see the page and act by it.
+"""Access control for the dashboard.
 
-The address has a token that nobody can guess, so other users of this machine and pages of other sites are
-shut out. A browser can still be sent here by a stranger's page, under a stranger's name for this machine or
-with a form: so the name has to be one of this machine's own, and what changes something has to come from the
-page itself. Where other hosts may connect, a password is asked for as well, by HTTP's own means and never
-without TLS.
+The URL contains an unguessable token, which keeps out other users of this machine and pages of other sites.
+A foreign page can still send a browser here, under a foreign host name for this machine or with a form. So
+the host name must be one of this machine's own, and requests that change something must come from the
+dashboard itself. If other hosts can connect, a password is required too, by HTTP authentication and only
+over TLS.
 """
 
 from __future__ import annotations
@@ -35,9 +35,8 @@ def text(status: int, words: str, **headers: str) -> Reply:
 
 @dataclass
 class Gate:
-    """`password` is None where only this machine can connect; `secure` says that TLS is spoken. `once` opens
-    the page a single time: a browser is started with it, and the arguments of a process can be read by all
-    users of a machine.
+    """`password` is None if only this machine can connect; `secure` means TLS. `once` is a single-use token
+    for launching a browser, since all users of a machine can read a process's arguments.
     """
 
     password: str | None
@@ -46,7 +45,7 @@ class Gate:
     once: str | None = field(default_factory=lambda: secrets.token_urlsafe(TOKEN_BYTES))
 
     def refusal(self, request: Request) -> Reply | None:
-        """None for a request that may pass. Its path begins with the token then."""
+        """The reply that stops a request, or None if it may pass; its path then starts with the token."""
         if self.password is None and not is_this_machine(host_of(request.headers.get("host", ""))):
             return text(403, "This page answers only under a name of this machine, such as 127.0.0.1.")
         first = request.path.strip("/").partition("/")[0]
@@ -72,7 +71,7 @@ class Gate:
 
 
 def from_the_page(request: Request, *, secure: bool) -> bool:
-    """Browsers name the origin of a page with whatever is no GET, and let no page choose it."""
+    """Browsers send the page's origin with every request but GET, and a page cannot forge it."""
     scheme = "https" if secure else "http"
     kind = request.headers.get("content-type", "").partition(";")[0].strip()
     return request.headers.get("origin") == f"{scheme}://{request.headers.get('host')}" and (
@@ -81,7 +80,7 @@ def from_the_page(request: Request, *, secure: bool) -> bool:
 
 
 def host_of(header: str) -> str:
-    """Of `Host: name:port`."""
+    """The name in `Host: name:port`."""
     if header.startswith("["):
         return header[1:].partition("]")[0]
     return header.partition(":")[0]

@@ -1,7 +1,7 @@
-"""Has primaries track for a while which of their keys cost most, and gathers what they found.
+"""Makes primaries track their most expensive keys for a while, and collects the results.
 
-HOTKEYS is of Redis 8.6 and Shoal; other nodes are left out. A node tracks for one client at a time. Where
-somebody else does, what he has found so far is taken, and nothing is ended.
+HOTKEYS exists in Redis 8.6 and Shoal; other nodes are skipped. A node runs one tracking session at a time. If
+another client has one running, ctl reads its results so far and does not stop it.
 
 Source: https://redis.io/commands/hotkeys-get/
 """
@@ -19,7 +19,7 @@ from ctl.snapshot import Address, Member
 from node.resp.client import LinkError, Reply, ReplyError
 
 PASSING_MS = 5000
-"""What a shorter tracking has found is nothing that somebody still wants to read."""
+"""The results of a session shorter than this are assumed to be no longer wanted."""
 CLEANED_UP_WITHIN_S = 2.0
 
 
@@ -32,8 +32,8 @@ async def track(
     sample_ratio: int = 1,
     keep_others: bool = False,
 ) -> dict[str, tuple[CostlyKey, ...]]:
-    """By node id, of those among `members` that can track, up to `most` keys by each cost. With `keep_others`
-    a node is left out that still has what a longer tracking has found.
+    """Up to `most` keys per metric, by node id, from the `members` that support tracking. With `keep_others`,
+    skips nodes that still hold the results of a longer session.
     """
     found: dict[str, tuple[CostlyKey, ...]] = {}
 
@@ -44,21 +44,21 @@ async def track(
                 return
             if not before.get(b"tracking-active"):
                 begin = ("HOTKEYS", "START", "METRICS", 2, "CPU", "NET", "COUNT", most)
-                how = ("DURATION", duration_s + 1, "SAMPLE", sample_ratio)  # it ends without us, too
+                how = ("DURATION", duration_s + 1, "SAMPLE", sample_ratio)  # so it ends even without us
                 [refused] = await fleet.pipeline(address, [(*begin, *how)])
                 if isinstance(refused, ReplyError):
                     return
                 before = await _wait_and_end(fleet, address, duration_s)
             found[member.node_id] = _costs(member.node_id, before or {})
         except LinkError:
-            return  # whoever does not answer is found by `check`
+            return  # `check` reports unreachable nodes
 
     await concurrently(partial(one, member, member.address) for member in members if member.address)
     return found
 
 
 async def _wait_and_end(fleet: Fleet, address: Address, duration_s: int) -> dict[bytes, Reply] | None:
-    """Gives the node its memory back, also when we are stopped."""
+    """Waits and reads the results. Frees the node's tracking memory, even if we are cancelled."""
     try:
         await trio.sleep(duration_s)
         return _fields((await fleet.pipeline(address, [("HOTKEYS", "GET")]))[0])
@@ -68,7 +68,7 @@ async def _wait_and_end(fleet: Fleet, address: Address, duration_s: int) -> dict
 
 
 def _fields(reply: Reply) -> dict[bytes, Reply] | None:
-    """Of HOTKEYS GET: empty where nothing was tracked, None where that cannot be."""
+    """Parses a reply to HOTKEYS GET: empty if nothing was tracked, None if the node cannot track."""
     match reply:
         case ReplyError():
             return None
@@ -83,12 +83,12 @@ def _pairs(flat: list[Reply]) -> Iterable[tuple[Reply, Reply]]:
 
 
 def _is_of_another(fields: Mapping[bytes, Reply]) -> bool:
-    """Whether a tracking is over that was not a short look such as ours."""
+    """Whether these are the results of a finished session that was longer than ours are."""
     return not fields.get(b"tracking-active") and _int(fields, b"collection-duration-ms") > PASSING_MS
 
 
 def _costs(node_id: str, fields: Mapping[bytes, Reply]) -> tuple[CostlyKey, ...]:
-    """Rates of the whole traffic, also where only a part was looked at."""
+    """The rates, scaled up to the whole traffic if only a sample was tracked."""
     elapsed_s = max(1, _int(fields, b"collection-duration-ms")) / 1000
     scale = max(1, _int(fields, b"sample-ratio")) / elapsed_s
     by_time, by_bytes = _weights(fields, b"by-cpu-time-us"), _weights(fields, b"by-net-bytes")

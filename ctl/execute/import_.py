@@ -1,8 +1,8 @@
-"""Brings keys into a cluster: from a file, or from a server or a cluster that goes on serving.
+"""Imports keys into a cluster: from a file, or from a server or cluster that keeps serving.
 
     files    `ctl.execute.import_file`
     copy     a snapshot of each source, streamed into the cluster as it comes
-    scan     SCAN, DUMP and PTTL, for servers that let nobody replicate
+    scan     SCAN, DUMP and PTTL, for servers that do not allow replication
     live     `ctl.execute.import_live`
 
 Nothing is ever written to a source, or deleted there.
@@ -49,7 +49,7 @@ SOURCE_HINTS = {
     NO_PASSWORD: "The source has no password: leave --source-password out.",
     "connection refused": "Check the source's address, and that it is running.",
 }
-"""By a part of the error's text."""
+"""Hints, keyed by a substring of the error's text."""
 SOURCE_TLS_HINTS = {"no answer": "Check the address. If this is not a TLS port, leave --source-tls out."}
 SOURCE_PLAIN_HINTS = {
     "no answer": "Check the source's address, and that no firewall is in the way.",
@@ -59,7 +59,7 @@ SOURCE_PLAIN_HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What was asked. `db` is None where it was not said, which means 0."""
+    """The options of an import. `db` is None if it was not given, which means 0."""
 
     into: Into
     credentials: Credentials
@@ -71,7 +71,7 @@ class Order:
 
 @contextmanager
 def at_source(credentials: Credentials) -> Iterator[None]:
-    """Errors inside are the source's, so their hints name its options and not the cluster's."""
+    """Errors in this block come from the source, so their hints name its options, not the cluster's."""
     try:
         yield
     except CtlError as error:
@@ -81,7 +81,7 @@ def at_source(credentials: Credentials) -> Iterator[None]:
 
 
 async def look_at_server(order: Order, node: Address) -> Origin:
-    """A standalone server, or the cluster that it belongs to. Raises CtlError."""
+    """Describes the source: a standalone server, or the cluster that it belongs to. Raises CtlError."""
     async with Fleet(order.credentials) as fleet:
         try:
             reply = await fleet.call(node, "INFO")
@@ -140,7 +140,7 @@ def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> Origi
 
 
 async def _refuses(fleet: Fleet, node: Address) -> bool:
-    """Whether a cut-over has ended its writes; not for a user who may not ask."""
+    """Whether a cut-over has made the node refuse writes; False if this user may not ask."""
     try:
         return await refusing(fleet, node)
     except ReplyError:
@@ -148,7 +148,7 @@ async def _refuses(fleet: Fleet, node: Address) -> bool:
 
 
 async def look_at_target(order: Order, origin: Origin) -> Restore:
-    """What an import would do. Raises CtlError where it cannot."""
+    """Plans the import. Raises CtlError if it is not possible."""
     async with Fleet(order.into.credentials) as fleet:
         snapshot = await gather(fleet, order.into.seeds)
         if origin.snapshot is not None:
@@ -168,7 +168,7 @@ async def look_at_target(order: Order, origin: Origin) -> Restore:
 
 
 async def _counted(order: Order, origin: Origin, table: Mapping[bytes, Keys]) -> Origin:
-    """`origin` with how many values it has of types that the cluster does not have. Raises CtlError."""
+    """`origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
     kinds = [kind for kind, rare in origin.rare.items() if not rare.number and command_for(kind) not in table]
     if not kinds:
         return origin
@@ -181,7 +181,7 @@ async def _counted(order: Order, origin: Origin, table: Mapping[bytes, Keys]) ->
 
 
 async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
-    """Copies once: `copy` or `scan`. Raises CtlError; a hint says how to go on."""
+    """Copies once, in mode `copy` or `scan`. Raises CtlError with a hint on how to continue."""
     outcome = Outcome()
     async with target_of(order.into, "import") as (routes, target), Fleet(order.credentials) as fleet:
         databases = await databases_of(routes.fleet, target, order.db)
@@ -214,7 +214,7 @@ async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transf
 
 
 async def unmoved(fleet: Fleet, origin: Origin) -> None:
-    """Raises CtlError where slots of a source cluster have changed hands meanwhile."""
+    """Raises CtlError if slots of a source cluster have changed owner meanwhile."""
     if origin.snapshot is None:
         return
     after = await gather(fleet, origin.nodes)
@@ -239,7 +239,7 @@ async def _scan(
     databases: Databases,
     meter: Meter,
 ) -> None:
-    """The functions, and every key that is there from beginning to end, once."""
+    """Copies the functions, and exactly once each key that exists throughout the scan."""
     with naming(node, ""):
         for db in await filled_databases(fleet, node):
             if (goal := databases.goal(db)) is not None:
@@ -249,10 +249,10 @@ async def _scan(
 
 
 async def _scan_database(client: Client, loader: Loader, order: Order, goal: int, meter: Meter) -> None:
-    """The database that `client` has selected."""
+    """Copies the database that `client` has selected."""
     absolute = await _knows_deadlines(client)
     cursor: Reply = b"0"
-    seen: set[bytes] = set()  # SCAN may tell of a key twice
+    seen: set[bytes] = set()  # SCAN may return a key twice
     while True:
         reply = await client.call("SCAN", _word(cursor), "COUNT", SCAN_KEYS)
         assert isinstance(reply, list), reply
@@ -273,7 +273,7 @@ def _word(reply: Reply) -> bytes:
 
 
 async def _libraries(client: Client) -> list[Library]:
-    """None of a server before Redis 7.0."""
+    """The server's function libraries; empty before Redis 7.0."""
     try:
         dump = await client.call("FUNCTION", "DUMP")
     except ReplyError as error:
@@ -285,7 +285,7 @@ async def _libraries(client: Client) -> list[Library]:
 
 
 async def _knows_deadlines(client: Client) -> bool:
-    """Whether it has PEXPIRETIME (Redis 7.0): what PTTL says is a little late when it arrives."""
+    """Whether the server has PEXPIRETIME (Redis 7.0). A PTTL reply is slightly stale when it arrives."""
     try:
         await client.call("PEXPIRETIME", "")
     except ReplyError:
@@ -296,7 +296,7 @@ async def _knows_deadlines(client: Client) -> bool:
 async def _dumped(
     client: Client, keys: list[bytes], order: Order, goal: int, *, absolute: bool
 ) -> list[Entry]:
-    """The keys with their values; those that are gone by now are left out. Raises ReplyError."""
+    """The keys with their values; keys that no longer exist are left out. Raises ReplyError."""
     if not keys:
         return []
     words = ("DUMP", "PEXPIRETIME" if absolute else "PTTL")

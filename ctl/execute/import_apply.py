@@ -1,15 +1,15 @@
-"""Carries commands of a stream over to a cluster, in their order, each exactly once.
+"""Applies a stream of commands to a cluster, in order and each exactly once.
 
-Commands are pipelined a few hundred at a time, by slot. One whose keys are in several slots is the exception:
-copies of its keys are made in one slot, under names of ctl's own, it runs there, and what became of the
-copies goes back under the real names. That is exact, since nobody else writes these keys while clients still
-use the source; it costs some ten round trips.
+Commands are pipelined a few hundred at a time, by slot. A cross-slot command is the exception: ctl copies its
+keys into one slot under temporary names, runs it there, and copies the results back to the real names. This
+is exact, since nobody else writes these keys while clients still use the source. It costs about ten round
+trips.
 
-Commands for keys whose value the cluster has refused are left out, and so is whatever they would have made of
-other keys.
+Commands on keys whose value the cluster refused are skipped, and the other keys that they would have written
+count as refused too.
 
-When the link to a target breaks nobody knows what was carried out; an INCR must not be sent twice. Following
-ends there, and an import has to begin anew.
+If the link to a target breaks, it is unknown which commands ran, and an INCR must not be sent twice. So the
+import stops and has to be started again.
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ BEGIN_ANEW = "Run the import again, with --replace."
 
 
 class FollowError(CtlError):
-    """The stream cannot be carried over any further."""
+    """The stream cannot be applied any further."""
 
     def __init__(self, text: str, hint: str = BEGIN_ANEW) -> None:
         super().__init__(text, hint)
 
 
 async def key_table(fleet: Fleet, node: Address) -> dict[bytes, Keys]:
-    """COMMAND of a node, by name. Raises CtlError."""
+    """The node's COMMAND table, by command name. Raises CtlError."""
     try:
         reply = await fleet.call(node, "COMMAND", timeout_s=30.0)
     except ReplyError as error:
@@ -70,7 +70,7 @@ def _upper(name: bytes) -> str:
 
 
 class Applier:
-    """Takes a stream's bytes; `feed` returns when what was whole in them is carried out.
+    """Takes a stream's bytes; `feed` returns once all complete commands in them have been applied.
 
     `databases` says which commands count, and where they go. Several appliers may work at the same time on
     different slots.
@@ -84,13 +84,13 @@ class Applier:
         self._outcome = outcome
         self._databases = databases
         self._selected = 0
-        self._goal = 0  # the cluster's database that gathered commands are for
+        self._goal = 0  # the target database of the queued commands
         self._reader = hiredis.Reader()
         self._slots: list[int] = []
         self._commands: list[Argv] = []
 
     async def feed(self, data: bytes) -> None:
-        """Raises FollowError for what cannot be carried over, CtlError, UnreachableError."""
+        """Raises FollowError for a command that cannot be imported; also CtlError, UnreachableError."""
         self._reader.feed(data)
         try:
             while (argv := self._reader.gets()) is not False:
@@ -102,7 +102,7 @@ class Applier:
         await self._flush()
 
     async def carry(self, commands: Iterable[Argv]) -> None:
-        """The same for commands."""
+        """Like `feed`, for parsed commands."""
         for argv in commands:
             await self._take(argv)
         await self._flush()
@@ -151,7 +151,7 @@ class Applier:
             await self._flush()
 
     def _without_refused(self, argv: Argv, places: Sequence[int], parts: Split) -> Split:
-        """What a command would have made of refused keys counts as refused, too."""
+        """Drops the parts that use refused keys. Keys that a command derives from them become refused too."""
         refused, db = self._outcome.refused_in, self._goal
         if not refused or refused.isdisjoint((db, argv[at]) for at in places):
             return parts
@@ -195,7 +195,7 @@ class Applier:
         return [answer.reply for answer in answers]
 
     async def _to_all(self, argv: Argv) -> None:
-        """FUNCTION and SCRIPT. Each primary of a source cluster was given them, so they may come again."""
+        """Sends FUNCTION or SCRIPT to all primaries. It may arrive once per primary of a source cluster."""
         action = b" ".join(argv[:2]).lower()
         if action == b"function load":
             argv = [*argv[:2], b"REPLACE", argv[-1]]
@@ -210,7 +210,7 @@ class Applier:
                 raise FollowError(f"{answer.node} refused {name}: {reply.text.partition(', with args')[0]}")
 
     async def _cross(self, argv: Argv, places: Sequence[int]) -> None:
-        """Runs a command on copies of its keys in one slot, and brings them back."""
+        """Runs a cross-slot command on copies of its keys in one slot, and copies the results back."""
         tag = secrets.token_hex(6).encode()
         real = list(dict.fromkeys(argv[at] for at in places))
         copies = {key: b"{shoal-import-%b}:%d" % (tag, number) for number, key in enumerate(real)}
@@ -224,7 +224,7 @@ class Applier:
         await self._send([slot] * len(real), [(b"DEL", copy) for copy in copies.values()])
 
     async def _copy(self, pairs: dict[bytes, tuple[bytes, bytes]]) -> None:
-        """The values of the first of each pair to the second, deadlines and absence included."""
+        """Copies the first key of each pair to the second, with its expiry; a missing key deletes it."""
         origins = [origin for origin, _ in pairs.values()]
         slots = [key_slot(origin) for origin in origins]
         questions = [(word, origin) for word in (b"DUMP", b"PEXPIRETIME") for origin in origins]

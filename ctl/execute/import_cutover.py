@@ -1,17 +1,16 @@
-"""Ends the writes of a source, so that none is acknowledged where nobody copies any more.
+"""Stops writes on a source, so that it acknowledges no write that would not be copied.
 
-    CLIENT PAUSE … WRITE                          writes wait; nobody sees an error yet
-    INFO replication                              how far the cluster has to come to have all before
+    CLIENT PAUSE … WRITE                          writes wait; no client sees an error yet
+    INFO replication                              the offset that the cluster must reach to have all writes
     CONFIG SET min-replicas-to-write 2000000000   writes are refused: NOREPLICAS
-    INFO replication                              nothing came between
-    CLIENT UNPAUSE                                writes that waited are refused, too
+    INFO replication                              confirms that no write came in between
+    CLIENT UNPAUSE                                the waiting writes are refused too
 
-Before the last of these any failure takes all of it back, and the source goes on as before. Afterwards writes
-are refused there until `reopen`, or until the source is restarted.
+A failure before the last step undoes everything, and the source continues as before. After it, the source
+refuses writes until `reopen` or a restart.
 
-What was set before is in the value itself, added to `REFUSING`. So a source shows that a cut-over closed it,
-and what to go back to, to any ctl on any machine. Its replicas refuse writes too, since one of them may take
-over.
+The new value is `REFUSING` plus the previous one. So any ctl on any machine can see that a cut-over closed
+the source, and which value to restore. The source's replicas refuse writes too, since one may take over.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
 
 REFUSING = 2_000_000_000
-"""More replicas than anybody has, and below the greatest number that the directives take (2^31 - 1)."""
+"""More replicas than any server has, and below the directives' maximum (2^31 - 1)."""
 COUNT, LAG = DIRECTIVES = ("min-replicas-to-write", "min-replicas-max-lag")
 RESTORE_S = 10.0
 
 
 async def refusing(fleet: Fleet, node: Address) -> bool:
-    """Whether a cut-over has ended the writes of this node. Raises ReplyError, LinkError."""
+    """Whether a cut-over has made this node refuse writes. Raises ReplyError, LinkError."""
     return (await _settings(fleet, node))[COUNT] >= REFUSING
 
 
@@ -51,7 +50,7 @@ async def _settings(fleet: Fleet, node: Address) -> dict[str, int]:
 
 
 class SourceWrites:
-    """The writes of a source's clients: `pause`, `refuse`, `reopen`."""
+    """Controls whether a source accepts writes from clients: `pause`, `refuse`, `reopen`."""
 
     def __init__(self, fleet: Fleet, primaries: Sequence[Address], replicas: Sequence[Address]) -> None:
         self._fleet = fleet
@@ -65,7 +64,7 @@ class SourceWrites:
         """Replicas that would take writes if they took over: `refuse` did not reach them."""
 
     async def prepare(self) -> None:
-        """Raises CtlError where a node would not let ctl refuse writes."""
+        """Raises CtlError if a node would not let ctl turn its writes off."""
 
         async def one(node: Address) -> None:
             settings = await _settings(self._fleet, node)
@@ -87,7 +86,7 @@ class SourceWrites:
         await self._each(self._primaries, one, "to pause its writes")
 
     async def offsets(self) -> dict[Address, int]:
-        """How far the replication stream of each primary has come. Raises CtlError."""
+        """The replication offset of each primary. Raises CtlError."""
         offsets = {}
 
         async def one(node: Address) -> None:
@@ -127,11 +126,11 @@ class SourceWrites:
             await self._fleet.call(node, "CONFIG", "SET", COUNT, REFUSING + settings[COUNT])
 
     async def unpause(self) -> None:
-        """A node that is not reached does so by itself."""
+        """Ends the pause. On an unreachable node it expires by itself."""
         await call_each(self._fleet, self._primaries, ("CLIENT", "UNPAUSE"))
 
     async def reopen(self) -> None:
-        """As before: nothing waits and nothing is refused. Nodes that cannot be told are `unsure`."""
+        """Ends the pause and restores the settings. Nodes on which that fails are listed in `unsure`."""
         nodes = (*self._primaries, *self._replicas)
         self.unsure = list(nodes)
 
@@ -149,7 +148,7 @@ class SourceWrites:
         await concurrently(partial(one, node) for node in nodes)
 
     async def take_back(self) -> None:
-        """`reopen`, whatever is being cancelled, if anything was done."""
+        """Calls `reopen` if anything was changed, shielded from cancellation."""
         if self._touched:
             with trio.move_on_after(RESTORE_S, shield=True):
                 await self.reopen()
@@ -177,7 +176,7 @@ class SourceWrites:
 
 
 async def reopen(credentials: Credentials, node: Address) -> tuple[Address, ...]:
-    """Lets a server, or all of its cluster, take writes again. Raises CtlError where one is not reached."""
+    """Lets a server, or its whole cluster, accept writes again. Raises CtlError if a node is unreachable."""
     async with Fleet(credentials) as fleet:
         try:
             reply = await fleet.call(node, "INFO")
@@ -204,7 +203,7 @@ async def reopen(credentials: Credentials, node: Address) -> tuple[Address, ...]
 
 
 def replicas_of(info: Mapping[str, str]) -> tuple[Address, ...]:
-    """Of INFO's `slave0:ip=127.0.0.1,port=7001,…`. A port of 0 is a tool like ctl."""
+    """Parses INFO's `slave0:ip=127.0.0.1,port=7001,…`. Port 0 means a tool like ctl, which is skipped."""
     lines = (
         dict(part.split("=", 1) for part in value.split(",") if "=" in part)
         for name, value in info.items()

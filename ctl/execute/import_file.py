@@ -1,11 +1,11 @@
-"""Brings keys in from files: an RDB file, an AOF of one file, or one of several with their manifest.
+"""Imports keys from files: an RDB file, a single-file AOF, or a multi-part AOF with its manifest.
 
-All is read once before anything is written, so that what is missing, damaged or cannot be carried over is
-told then. The second time the snapshot at a file's beginning goes in by RESTORE, and the commands behind it
-are carried out. What came before the last FLUSHALL is left out, as nothing is left of it.
+A first pass reads everything before anything is written, and reports what is missing, damaged or cannot be
+imported. The second pass loads the snapshot at the start of a file by RESTORE and applies the commands after
+it. Data from before the last FLUSHALL is skipped, since none of it survives.
 
-A crash, or copying the files of a server that goes on writing, cuts the last one in the middle of a command.
-As a server does, ctl takes what is whole, and says so.
+A crash, or copying the files of a server that is still writing, truncates the last file in the middle of a
+command. Like a server, ctl imports the complete commands and reports the truncation.
 """
 
 from __future__ import annotations
@@ -46,13 +46,13 @@ PACKED = {
     b"\xfd7zXZ": "unxz",
     b"PK\x03\x04": "unzip",
 }
-"""How files begin that were compressed, and what undoes it."""
+"""The magic bytes of compressed files, and the tool that decompresses each."""
 
 
 def files_of(path: Path) -> list[Path]:
-    """The files that make up a data set, in their order: `path` alone, or those that a manifest names.
+    """The files of a data set, in order: `path` alone, or the files that a manifest lists.
 
-    `path` may be the manifest or its folder. Raises CtlError for a part of an AOF, and for no data set.
+    `path` may be the manifest or its folder. Raises CtlError if it is only part of an AOF, or no data set.
     """
     if path.is_dir():
         return _files_in(path)
@@ -61,7 +61,7 @@ def files_of(path: Path) -> list[Path]:
     for manifest in sorted(path.absolute().parent.glob(f"*{SUFFIX}")):
         try:
             names = {file.name for file in _read(manifest).all_files}
-        except CtlError:  # somebody else's
+        except CtlError:  # some other program's manifest
             continue
         if path.name in names:
             raise UsageError(
@@ -92,7 +92,7 @@ def _listed(path: Path) -> list[Path]:
 
 
 def _read(path: Path) -> Manifest:
-    """As people edit it: with blank lines, and without the last line's end."""
+    """Parses a manifest, tolerating hand edits: blank lines and a missing final newline."""
     try:
         lines = [line for line in path.read_bytes().splitlines() if line.strip()]
         return parse(b"".join(line + b"\n" for line in lines))
@@ -124,19 +124,19 @@ def look_at_files(
 
 
 def has_several(db: int | None, left: frozenset[int]) -> bool:
-    """Whether keys of several databases are wanted. `left` are those that have any at the end."""
+    """Whether keys of several databases are wanted. `left` are the databases that end up non-empty."""
     return db is None and bool(left - {0})
 
 
 class _Survey:
-    """What files hold that are read one after the other, by database."""
+    """Tallies the contents of a sequence of files, by database."""
 
     def __init__(self, on_bytes: Callable[[int], None]) -> None:
         self.keys: Counter[int] = Counter()
         self.written: Counter[int] = Counter()  # commands
         self.torn = ""
         self._commands: dict[int, Counter[bytes]] = defaultdict(Counter)  # by name
-        self._rare: dict[int, dict[str, Rare]] = defaultdict(dict)  # of the keys
+        self._rare: dict[int, dict[str, Rare]] = defaultdict(dict)  # among the snapshot's keys
         self._flushed_all = 0
         self._flushed: Counter[int] = Counter()
         self._on_bytes = on_bytes
@@ -144,12 +144,12 @@ class _Survey:
         self._selected = 0
 
     def flushed_in(self, wanted: frozenset[int]) -> int:
-        """Up to which command nothing is left of these databases."""
+        """The number of the last command that flushed these databases; nothing before it survives."""
         alone = next(iter(wanted)) if len(wanted) == 1 else None
         return self._flushed_all if alone is None else max(self._flushed_all, self._flushed[alone])
 
     def commands_in(self, wanted: frozenset[int]) -> Counter[bytes]:
-        """How many there are behind that, by name."""
+        """The number of commands after that flush, by name."""
         found: Counter[bytes] = Counter()
         for db in wanted:
             found.update(self._commands[db])
@@ -183,7 +183,7 @@ class _Survey:
         return Part(path, snapshot_bytes, end, earlier)
 
     def _read_snapshot(self, path: Path, pieces: Iterator[bytes]) -> int:
-        """Its length."""
+        """Counts the snapshot's keys and returns its length in bytes."""
         cutter, size_bytes = Cutter(payloads=False), 0
         try:
             for piece in pieces:
@@ -206,7 +206,7 @@ class _Survey:
                     rare[item.kind] = rare.get(item.kind, Rare(0)) + Rare(1, item.key)
 
     def _read_commands(self, path: Path, pieces: Iterator[bytes], offset: int) -> int:
-        """Where they end: a transaction that has no end is left out."""
+        """Counts the commands and returns their end offset. An unfinished transaction is left out."""
         scanner = Scanner(offset)
         waiting: list[Argv] = []  # since MULTI
         begun_at = -1
@@ -257,7 +257,7 @@ class _Survey:
 
 
 def _unusable(path: Path, error: RdbError) -> CtlError:
-    """Nothing is written yet when a snapshot turns out to be cut off, too new or damaged."""
+    """The error for a truncated, too new or damaged snapshot. Nothing has been written at this point."""
     if isinstance(error, RdbTruncatedError):
         return CtlError(
             f"{path} is truncated: it ends early, after {count(path.stat().st_size, 'byte')}",
@@ -275,7 +275,7 @@ def _unusable(path: Path, error: RdbError) -> CtlError:
 
 
 def _refuse_foreign(path: Path, head: bytes) -> None:
-    """Raises CtlError for what no server has written."""
+    """Raises CtlError for a file that is not in a format that servers write."""
     if packed := next((undo for magic, undo in PACKED.items() if head.startswith(magic)), ""):
         raise CtlError(f"{path} is compressed", f"Decompress it first: {packed} {path}")
     if head and not head.startswith((b"*", b"#")) and not is_rdb(head):
@@ -286,7 +286,7 @@ def _refuse_foreign(path: Path, head: bytes) -> None:
 
 
 async def import_files(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
-    """Raises CtlError; a hint says how to go on."""
+    """Raises CtlError with a hint on how to continue."""
     contents, outcome = origin.contents, Outcome()
     assert contents is not None
     async with target_of(order.into, "import") as (routes, target):
@@ -308,7 +308,7 @@ async def import_files(order: Order, origin: Origin, on_progress: Callable[[Tran
                 await _carry(part, applier, contents.flushed, meter)
             outcome.torn = contents.torn
             if order.db is None:
-                outcome.others.clear()  # nothing was left of them at the end, or the plan would have refused
+                outcome.others.clear()  # they ended up empty, or the plan would have refused
 
         await stoppable(work, outcome, GO_ON)
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
@@ -316,7 +316,7 @@ async def import_files(order: Order, origin: Origin, on_progress: Callable[[Tran
 
 
 async def _carry(part: Part, applier: Applier, flushed: int, meter: Meter) -> None:
-    """The commands of a file; of those before the last FLUSHALL only what is not about keys."""
+    """Applies a file's commands. Before the last FLUSHALL, only commands without keys are applied."""
     scanner, number = Scanner(part.snapshot_bytes), part.earlier
     async for piece in pieces_of(part.path, meter, part.snapshot_bytes, part.end):
         for item in scanner.feed(piece):

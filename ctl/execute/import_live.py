@@ -1,13 +1,13 @@
-"""Follows sources that go on serving: a snapshot into the cluster, then every write after it.
+"""Replicates from sources that keep serving: loads a snapshot into the cluster, then every later write.
 
-For each source two things happen at the same time. Its link is read as fast as it sends, the snapshot into a
-temporary file and the stream behind it into memory, so that the source never waits for us and keeps no
-backlog; and what was read is carried over as fast as the cluster takes it. What is read is acknowledged each
-second, as a replica does.
+Two tasks run for each source. One reads its link as fast as the source sends, the snapshot into a temporary
+file and the stream after it into memory, so that the source never waits for us and keeps no backlog. The
+other applies that data as fast as the cluster accepts it. Like a replica, ctl acknowledges the received
+offset every second.
 
-Following ends with Ctrl-C (what was read until then is still carried over), or by a cut-over: once the
-cluster is a step behind only, the sources' writes wait, the last ones are carried over, and from then on the
-sources refuse writes. See `ctl.execute.import_cutover`.
+Replication ends with Ctrl-C (the data read so far is still applied) or with a cut-over: once the cluster has
+nearly caught up, the sources pause writes, the last writes are applied, and from then on the sources refuse
+writes. See `ctl.execute.import_cutover`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ DRAIN_S = 30.0
 
 
 class Follower:
-    """One source. `read` and `carry` run side by side."""
+    """Replicates from one source. `read` and `carry` run concurrently."""
 
     def __init__(self, link: Link, node: Address, applier: Applier, reading: Reading, meter: Meter) -> None:
         self.node = node
@@ -64,7 +64,7 @@ class Follower:
         self.applied = link.position.offset
 
     async def read(self) -> None:
-        """Until cancelled. Raises CtlError when the source is lost."""
+        """Reads the link until cancelled. Raises CtlError if the source is lost."""
         with naming(self.node, ""):
             await self._link.begin()
             async for piece in self._link.snapshot():
@@ -95,7 +95,7 @@ class Follower:
             await trio.sleep(ACK_EVERY_S)
 
     async def load(self) -> None:
-        """The snapshot into the cluster."""
+        """Loads the snapshot into the cluster."""
         await self._spooled.wait()
         with naming(self.node, ""):
             await self._reading.feed(self._spool_pieces())
@@ -106,7 +106,7 @@ class Follower:
             yield piece
 
     async def carry(self) -> None:
-        """The stream into the cluster, until cancelled. A step that has begun is finished."""
+        """Applies the stream to the cluster until cancelled. A chunk in progress is always finished."""
         while True:
             while not self._waiting:
                 self._more = trio.Event()
@@ -116,7 +116,7 @@ class Follower:
             await trio.lowlevel.checkpoint()
 
     async def drain(self, pieces: int | None = None) -> None:
-        """What was read so far, or so many pieces of it."""
+        """Applies everything read so far, or only the first `pieces` chunks."""
         count = len(self._waiting) if pieces is None else pieces
         data = b"".join([self._waiting.popleft() for _ in range(count)])
         self._waiting_bytes -= len(data)
@@ -130,7 +130,7 @@ class Follower:
 
 
 async def follow(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
-    """Until Ctrl-C, or until the cut-over is done. Raises CtlError."""
+    """Replicates until Ctrl-C, or until the cut-over is done. Raises CtlError."""
     outcome = Outcome()
     with trio.CancelScope() as until_closed:
         await _follow(order, origin, on_progress, outcome, until_closed)
@@ -211,7 +211,7 @@ async def _follow(
 async def _until_stopped(
     work: Callable[[], Awaitable[None]], followers: list[Follower], outcome: Outcome
 ) -> None:
-    """Ctrl-C ends following well, once the snapshot is in."""
+    """Once the snapshot is loaded, Ctrl-C ends replication cleanly."""
 
     async def run() -> None:
         try:
@@ -233,8 +233,8 @@ async def _until_stopped(
 async def _all_or_nothing(
     work: Callable[[], Awaitable[None]], writes: SourceWrites, origin: Origin, outcome: Outcome
 ) -> None:
-    """Raises CtlError unless the cut-over is done; the source takes writes as before then, or it says which
-    node may not.
+    """Raises CtlError if the cut-over fails. The source then accepts writes as before, or the error names the
+    nodes that may not.
     """
     try:
         await stoppable(work, outcome, BEGIN_ANEW)
@@ -260,7 +260,7 @@ async def _all_or_nothing(
 
 
 async def _watch(fleet: Fleet, origin: Origin, followers: list[Follower], meter: Meter) -> None:
-    """Says how far behind the cluster is, and notices when slots of a source cluster move."""
+    """Reports how far the cluster lags, and detects when slots of a source cluster move."""
     while True:
         await unmoved(fleet, origin)
         behind = sum(follower.received - follower.applied for follower in followers)
@@ -270,8 +270,8 @@ async def _watch(fleet: Fleet, origin: Origin, followers: list[Follower], meter:
 
 
 async def _cut_over(writes: SourceWrites, followers: list[Follower], pause_s: float) -> None:
-    """Returns when the cluster has every write, and the sources refuse more. Raises CtlError, after they take
-    writes as before.
+    """Returns once the cluster has every write and the sources refuse new ones. On failure, lets the sources
+    accept writes again and raises CtlError.
     """
     while any(follower.received - follower.applied > NEARLY_BYTES for follower in followers):
         await trio.sleep(0.01)
@@ -291,7 +291,7 @@ async def _cut_over(writes: SourceWrites, followers: list[Follower], pause_s: fl
         await writes.pause(pause_s)
         await catch_up()
         await writes.refuse()
-        await catch_up()  # in case that the pause was over, or was ended by somebody else
+        await catch_up()  # in case the pause expired, or another client ended it
     except BaseException:
         await writes.take_back()
         raise

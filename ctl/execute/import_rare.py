@@ -1,7 +1,7 @@
-"""Looks at servers for values that the cluster will not take, before anything is copied.
+"""Checks the sources for values that the cluster will not accept, before anything is copied.
 
-INFO counts hashes with fields that expire. Keys of other types are found by SCAN, for `LOOK_S` on each node:
-the import itself names whatever is left out, with the reason.
+INFO counts hashes with expiring fields. Keys of other types are found by SCAN, for at most `LOOK_S` on each
+node. That is enough, since the import itself lists every key that it skips, with the reason.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from node.resp.client import ReplyError
 LOOK_S = 3.0
 SCAN_KEYS = 5000
 _COUNTS = ("subexpiry", "keys_with_volatile_items")
-"""What Redis and Valkey call hashes with fields that expire in INFO keyspace."""
+"""The names that Redis and Valkey use in INFO keyspace for hashes with expiring fields."""
 
 
 async def rare_at(
     fleet: Fleet, node: Address, infos: Iterable[Mapping[str, str]], db: int
 ) -> dict[str, Rare]:
-    """What there may be, by the INFO of all nodes and the commands of one. Raises LinkError."""
+    """The rare types that may exist, by the INFO of all nodes and the commands of one. Raises LinkError."""
     hashes = sum(_expiring_hashes(info, db) for info in infos)
     found = {EXPIRING_FIELDS: Rare(hashes)} if hashes else {}
     try:
         reply = await fleet.call(node, "COMMAND", "INFO", *TYPES.values())
     except ReplyError:
-        return found  # a user who may not ask is told after the import
+        return found  # a user without that permission finds out after the import
     assert isinstance(reply, list), reply
     return found | {f"type {name}": Rare(0) for name, told in zip(TYPES, reply, strict=True) if told}
 
@@ -44,7 +44,7 @@ def _expiring_hashes(info: Mapping[str, str], db: int) -> int:
 async def count_rare(
     fleet: Fleet, nodes: Sequence[Address], kinds: Iterable[str], db: int
 ) -> dict[str, Rare]:
-    """How many values of these types there are. Raises LinkError."""
+    """Counts the values of these types. Raises LinkError."""
     found = dict.fromkeys(kinds, Rare(0))
 
     async def look(node: Address) -> None:

@@ -1,11 +1,11 @@
-"""Asks every node more than its view: the only maker of a Inspection.
+"""Asks every node for details beyond its view. This is the only module that builds an `Inspection`.
 
-What a node does not know (FUNCTION before Redis 7, GETSLOTMIGRATIONS anywhere but in Valkey 9 and Shoal),
-or will not tell this user, is left out. A node that breaks off while it is asked keeps its view and has no
+Details are left out if the node lacks the command (FUNCTION before Redis 7, GETSLOTMIGRATIONS except in
+Valkey 9 and Shoal) or denies it to this user. A node that disconnects meanwhile keeps its view but has no
 facts.
 
-Few keys are listed, since their names tell their slots. Of more, a node holds none outside its own slots when
-those of its own add up to all that it has; only where they do not are the other slots counted too.
+If a node has few keys, they are listed, since their names give their slots. Otherwise its own slots are
+counted. The other slots are counted only if that sum differs from the node's total.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ FEW_KEYS = 1000
 
 
 async def inspect(fleet: Fleet, seeds: Iterable[Address], *, count_keys: bool = True) -> Inspection:
-    """The cluster of `seeds` with all that its nodes tell. Raises UnreachableError when none answers."""
+    """Inspects the cluster of `seeds`. Raises UnreachableError if no node answers."""
     return await inspection_of(fleet, await gather(fleet, seeds), count_keys=count_keys)
 
 
@@ -88,7 +88,7 @@ async def _facts(fleet: Fleet, view: NodeView, suspect: SlotSet, *, count_keys: 
 
 
 async def _count(fleet: Fleet, view: NodeView, suspect: SlotSet) -> dict[int, int] | None:
-    """Keys by slot, where there are any; None when the node does not count them."""
+    """The key count of each non-empty slot; None if the node refuses to count."""
     own = view.myself.slots
     try:
         filled = await filled_databases(fleet, view.address)
@@ -106,7 +106,7 @@ async def _count(fleet: Fleet, view: NodeView, suspect: SlotSet) -> dict[int, in
 
 
 async def _listed(fleet: Fleet, address: Address, databases: Iterable[int]) -> dict[int, int] | None:
-    """Keys by slot, from one SCAN of each database; None when one is refused or does not get to the end."""
+    """Key counts by slot, from one SCAN per database; None if a SCAN is refused or does not finish."""
     found: Counter[int] = Counter()
     for db in databases:
         match await fleet.pipeline(address, [("SCAN", 0, "COUNT", FEW_KEYS)], db=db):
@@ -118,7 +118,7 @@ async def _listed(fleet: Fleet, address: Address, databases: Iterable[int]) -> d
 
 
 async def count_keys_in(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int, int] | None:
-    """Keys by slot; None when the node does not count them. Raises LinkError."""
+    """Key counts by slot; None if the node refuses to count. Raises LinkError."""
     try:
         return await estimate.count_keys(fleet, address, slots)
     except CtlError:

@@ -1,20 +1,20 @@
-"""What a change has begun: a file that survives ctl, so that `resume` and `rollback` know what to do.
+"""The journal of a change: a file that outlives ctl, so that `resume` and `rollback` know what to do.
 
-One JSON document a line, written and fsync'd before the thing it names is done:
+Each line is a JSON document, written and fsync'd before the action that it names:
 
     {"kind": "plan", "format": 1, "plan": {…}}      first; the whole plan, as `--out` writes it
     {"kind": "begin", "step": 3}                    before a step
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
-    {"kind": "done", "step": 3}                     all nodes agree on what the step brought about
+    {"kind": "done", "step": 3}                     all nodes agree on the step's result
     {"kind": "direction", "word": "rollback"}       from here on the steps are undone
 
-The file is removed at the end, so a journal that is there is one of a change that was not finished. It need
-not tell how far a step got: steps are idempotent and look into the cluster first. A last line that was cut
-off by a crash is dropped, since nothing had been done of what it says.
+The file is removed at the end, so an existing journal means an unfinished change. It need not record how far
+a step got: steps are idempotent and check the cluster first. A last line truncated by a crash is dropped,
+since its action had not started.
 
-Journals of a local cluster are in its directory, all others below $XDG_STATE_HOME/shoal (or
-~/.local/state/shoal); which of them belongs to a cluster is told by the node ids in its plan. The file is
-locked (flock) while a ctl works on it, and private: a plan may hold a password.
+Journals of a local cluster are in its directory, all others under $XDG_STATE_HOME/shoal (or
+~/.local/state/shoal). The node ids in a journal's plan identify its cluster. The file is locked (flock) while
+a ctl works on it, and private, since a plan may hold a password.
 """
 
 from __future__ import annotations
@@ -43,19 +43,19 @@ SUFFIX = ".journal"
 
 
 def state_directory() -> Path:
-    """Where journals of clusters go that are not local."""
+    """The directory for journals of clusters that are not local."""
     home = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
     return Path(home) / "shoal"
 
 
 def journals_of(local: LocalCluster | None) -> list[Path]:
-    """Where journals of a cluster may be; new ones go to the first."""
+    """The directories that may hold a cluster's journals; new journals go into the first."""
     return [*([local.directory / JOURNALS] if local else []), state_directory()]
 
 
 @dataclass(frozen=True)
 class Unfinished:
-    """A journal found: its plan, the steps that had begun, those done, and whether it was rolling back.
+    """An unfinished change: its plan, the started and the finished steps, and whether it was rolling back.
 
     `path` is None when there is no journal, and open slots were found instead.
     """
@@ -68,12 +68,12 @@ class Unfinished:
 
     @property
     def rests(self) -> bool:
-        """Whether it was waiting for clients, which other changes need not wait for."""
+        """Whether the change stopped to wait for clients. Such a change does not block other changes."""
         return self.change.waits_at(self.begun - self.done) and not self.rolling_back
 
 
 class Journal:
-    """A journal that this ctl writes. Raises CtlError when it cannot: then nothing may be done either."""
+    """A journal that this ctl writes. Raises CtlError if a write fails; the action must not run then."""
 
     def __init__(self, path: Path, descriptor: int) -> None:
         self.path = path
@@ -81,8 +81,8 @@ class Journal:
 
     @classmethod
     def create(cls, directory: Path, change: Change) -> Journal:
-        """A new one, with the plan in it, on disk when this returns."""
-        from ctl.plan.change_file import to_json  # not for those who only look whether there is a journal
+        """Creates a journal that holds the plan. It is on disk when this returns."""
+        from ctl.plan.change_file import to_json  # callers that only look for a journal need not import it
 
         name = f"{time.strftime('%Y%m%dT%H%M%S')}-{change.verb}-{secrets.token_hex(3)}{SUFFIX}"
         path = directory / name
@@ -105,7 +105,7 @@ class Journal:
 
     @classmethod
     def reopen(cls, found: Unfinished) -> Journal:
-        """To go on with. Raises CtlError when another ctl of this machine does."""
+        """Opens a journal to continue it. Raises CtlError if another ctl on this machine is using it."""
         assert found.path is not None, "there is no journal"
         try:
             descriptor = os.open(found.path, os.O_RDWR | os.O_APPEND)
@@ -118,7 +118,7 @@ class Journal:
             raise CtlError(
                 f"another ctl is running on this {found.change.verb}", f"Its journal is {found.path}."
             ) from None
-        # A line that was cut off is not to become the beginning of the next one.
+        # Drop a truncated last line, or it would become the start of the next record.
         os.ftruncate(descriptor, found.path.read_bytes().rfind(b"\n") + 1)
         return cls(found.path, descriptor)
 
@@ -136,12 +136,12 @@ class Journal:
         self._write({"kind": "direction", "word": word})
 
     def finish(self) -> None:
-        """The change is complete, or wholly undone: there is nothing to remember."""
+        """Removes the journal once the change is complete or fully undone."""
         self.path.unlink(missing_ok=True)
         self.close()
 
     def close(self) -> None:
-        """The file stays. May be called again."""
+        """Closes the file but keeps it. May be called more than once."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -166,7 +166,7 @@ def unfinished(directories: Iterable[Path], snapshot: ClusterSnapshot) -> list[U
 
 
 def at_work(found: Unfinished) -> bool:
-    """Whether a ctl of this machine is carrying it out now."""
+    """Whether a ctl on this machine is running this change now."""
     try:
         with open(found.path or os.devnull, "rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -208,7 +208,7 @@ def read(path: Path) -> Unfinished | None:
 
 
 def _numbers(records: Iterable[Mapping[str, Json]], kind: str) -> frozenset[int]:
-    """The numbers of steps that records of a kind name. Raises ValueError for one that is not a number."""
+    """The step numbers in the records of `kind`. Raises ValueError if one is not a number."""
     numbers = [record["step"] for record in records if record["kind"] == kind]
     if not all(type(number) is int for number in numbers):
         raise ValueError(f"a step of {numbers} is not a number")
@@ -216,7 +216,7 @@ def _numbers(records: Iterable[Mapping[str, Json]], kind: str) -> frozenset[int]
 
 
 def _records(text: str) -> Iterator[dict[str, Json]]:
-    """Whole lines; what follows the last line's end was cut off."""
+    """Parses the complete lines; any text after the last newline is a truncated record."""
     for line in text.split("\n")[:-1]:
         record = json.loads(line)
         if not isinstance(record, dict):

@@ -1,8 +1,8 @@
-"""What only the memory of local nodes knows goes to their files before they are stopped.
+"""Saves the state that local nodes hold only in memory to their files, before they are stopped.
 
-That is, users made with ACL SETUSER and settings made with CONFIG SET. The nodes write them themselves. Where
-somebody has changed a file since its node started, and it says something else than the node, the file counts:
-it was changed for the next start.
+That state is users made with ACL SETUSER and settings made with CONFIG SET. The nodes write the files
+themselves. If a file was edited after its node started and disagrees with the node, the file wins: it was
+edited for the next start.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from node.resp.client import LinkError, ReplyError
 
 
 async def keep(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet) -> list[str]:
-    """Returns sentences about what could not be saved, or is not what the node had."""
+    """Returns notes on what could not be saved, and on edits that overrode a node's own values."""
     notes: dict[int, list[str]] = {}
     writing: defaultdict[Path, trio.Lock] = defaultdict(trio.Lock)  # nodes may share a file of users
 
@@ -62,7 +62,7 @@ async def _keep(cluster: LocalCluster, node: LocalNode, fleet: Fleet, files: lis
 
 
 async def _started_s(fleet: Fleet, cluster: LocalCluster, node: LocalNode) -> float:
-    """In Unix time, late by up to a second."""
+    """The node's start time in Unix seconds, up to a second too late."""
     try:
         reply = await fleet.call(cluster.address(node), "INFO", "server")
     except (LinkError, ReplyError) as error:

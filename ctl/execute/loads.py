@@ -12,7 +12,7 @@ from gossip.slots import SlotSet
 from node.resp.client import LinkError
 
 Measure = Literal["keys", "memory", "ops"]
-# The first that a node tells counts. CPU time is what operations cost, where they are not counted themselves.
+# The first metric that a node reports is used. CPU time stands in for operations if those are not counted.
 METRICS: dict[Measure, tuple[str, ...]] = {
     "keys": ("key-count",),
     "memory": ("memory-bytes",),
@@ -21,9 +21,9 @@ METRICS: dict[Measure, tuple[str, ...]] = {
 
 
 async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) -> dict[int, float]:
-    """By slot. Raises UnreachableError, and CtlError where a node does not tell and it cannot be counted.
+    """The load by slot. Raises UnreachableError, or CtlError if a load is neither reported nor countable.
 
-    Where a node does not tell memory, a slot's is its keys times the mean size of some of the node's keys.
+    If a node does not report memory, a slot's memory is its key count times the mean size of sampled keys.
     """
     loads: dict[int, float] = {}
     told_by: dict[str, str] = {}
@@ -54,7 +54,7 @@ async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) ->
 
 
 def _metric(stats: Loads | None, measure: Measure) -> str | None:
-    """The name under which `stats` tell it, in every slot; None where they do not."""
+    """The name of a metric for `measure` that every slot in `stats` has, or None."""
     if not stats:
         return None
     return next((name for name in METRICS[measure] if all(name in each for each in stats.values())), None)

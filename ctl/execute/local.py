@@ -1,22 +1,22 @@
-"""A local cluster: node processes of this machine, their files, and the record of both.
+"""A local cluster: node processes on this machine, their files, and the record of both.
 
-A primary with replicas and sentinels is one too: its record has the name that sentinels give the primary, and
-says which of the nodes are sentinels.
+A primary with replicas and sentinels is handled the same way: its record holds the name that the sentinels
+use for the primary, and marks which nodes are sentinels.
 
     DIR/cluster.json         the record: what was started, how, and as which process
     DIR/7000/node.conf       the node's redis.conf, made by ctl; a sentinel's is sentinel.conf
     DIR/7000/node.log        its log
     DIR/ctl-journal/         journals of changes, see ctl.execute.journal
-    DIR/authorities.crt      two authorities, while one takes the place of the other
+    DIR/authorities.crt      both certificate authorities, while one replaces the other
     DIR/trial/               a program that is tried before an upgrade, see ctl.execute.trial
     DIR/7000/…               whatever the node keeps: nodes.conf, dump.rdb, appendonlydir
 
-The record is written before anything is started and again after each start, so that what runs can be found
-(and `ctl cluster destroy` can remove it) even when ctl itself was killed half-way. Its phases: `creating`,
-`ready`, and `failed` for a creation that stopped with an error and left its logs.
+The record is written before anything is started and again after each start, so running processes can be found
+(and removed by `ctl cluster destroy`) even if ctl was killed half-way. Its phases are `creating`, `ready`,
+and `failed` for a creation that stopped with an error and left its logs.
 
-A copy of the directory has a copy of the record, whose processes, ports and paths are those of the original.
-So the record says where it belongs, and what is loaded from a copy has no processes.
+A copy of the directory contains a record that still names the original's processes, ports and paths. So the
+record stores its own directory, and a cluster loaded from a copy has no processes.
 """
 
 from __future__ import annotations
@@ -54,13 +54,13 @@ READY_EVERY_S = 0.02
 STOP_TIMEOUT_S = 15.0
 ID_LENGTH_MIN = 4
 _SEE_LOG = "Fatal error loading the DB"
-_TELLER = re.compile(r"(\d+):[A-Z] ")  # who has written a line of a log
+_TELLER = re.compile(r"(\d+):[A-Z] ")  # the id of the process that wrote a log line
 
 
 @dataclass(frozen=True, slots=True)
 class LocalNode:
-    """One node. `process` is the one started last, whether it still runs or not, `ran` the name and version
-    that its server gave. `server` starts it where the cluster's does not.
+    """One node. `process` is its latest process, running or not. `ran` is the name and version that its
+    server reported. `server` is its start command, if that differs from the cluster's.
     """
 
     port: int
@@ -76,9 +76,9 @@ class LocalNode:
 
 @dataclass(frozen=True, slots=True)
 class LocalCluster:
-    """What cluster.json holds, and the absolute directory it was read from. `watched` is the name of the
-    primary for its sentinels, empty for a cluster. `copied_from` is the directory of the original, if this is
-    a copy of one that is still there. `sentinel_password` is that of the sentinels, where it is another one.
+    """The contents of cluster.json, and the absolute directory it was read from. `watched` is the sentinels'
+    name for the primary, empty for a cluster. `copied_from` is the original's directory, if this is a copy
+    and the original still exists. `sentinel_password` is set if the sentinels' password is not the nodes'.
     """
 
     directory: Path
@@ -94,17 +94,17 @@ class LocalCluster:
 
     @property
     def sentinel_credentials(self) -> Credentials:
-        """What the sentinels are asked with."""
+        """The credentials for the sentinels."""
         return replace(self.credentials, password=self.sentinel_password or self.credentials.password)
 
     @property
     def program(self) -> str:
-        """What its verbs begin with, for hints."""
+        """The command that precedes its verbs, for hints."""
         return "ctl sentinel" if self.watched else "ctl cluster"
 
     @property
     def kind(self) -> str:
-        """What it is, for a sentence."""
+        """The kind of deployment, as a phrase for messages."""
         return "a primary with sentinels" if self.watched else "a cluster"
 
     @property
@@ -129,7 +129,7 @@ class LocalCluster:
         return self.node_directory(node) / "node.log"
 
     def arguments(self, node: LocalNode) -> list[str]:
-        """What its program is given."""
+        """The command line arguments for the node's program."""
         return [str(self.conf_path(node)), *(["--sentinel"] if node.is_sentinel else [])]
 
     @property
@@ -141,8 +141,8 @@ class LocalCluster:
         return [node for node in self.nodes if node.running]
 
     def server_of(self, node: LocalNode) -> tuple[str, ...]:
-        """The command that starts it. Shoal's own nodes run in the environment that ctl runs in now: the one
-        that made them may be gone.
+        """The command that starts the node. Shoal's own nodes run in ctl's current Python environment, since
+        the one that created them may be gone.
         """
         server = node.server or self.server
         return OWN_SERVER if is_own(server) else server
@@ -152,7 +152,7 @@ class LocalCluster:
         return replace(self, nodes=nodes)
 
     def with_server(self, port: int, server: tuple[str, ...]) -> LocalCluster:
-        """The node at `port` is started by `server` from now on, and so are new ones once all are."""
+        """Makes `server` the start command of the node at `port`. Once all nodes use it, new ones do too."""
         servers = {node.port: node.server or self.server for node in self.nodes} | {port: server}
         common = server if set(servers.values()) == {server} else self.server
         nodes = tuple(
@@ -162,13 +162,13 @@ class LocalCluster:
         return replace(self, server=common, nodes=nodes)
 
     def seen(self, servers: Mapping[Address, str]) -> LocalCluster:
-        """With what nodes said that they run, by address."""
+        """A copy that records the server that each node reported; `servers` is by address."""
         nodes = tuple(replace(node, ran=servers.get(self.address(node), node.ran)) for node in self.nodes)
         return replace(self, nodes=nodes)
 
     def select(self, names: Sequence[str]) -> list[LocalNode]:
-        """The nodes of these ports, addresses or ids (or their beginnings), or all. Raises UsageError for one
-        not known.
+        """The nodes with these ports, addresses, ids or id prefixes; all if `names` is empty. Raises
+        UsageError for an unknown name.
         """
         return [self._one(name) for name in names] if names else list(self.nodes)
 
@@ -183,7 +183,7 @@ class LocalCluster:
         return by_id[0]
 
     def _node_id(self, node: LocalNode) -> str:
-        """From its nodes.conf, since it may not run; empty where there is none."""
+        """The node's id, read from its nodes.conf since it may be stopped; empty if there is none."""
         try:
             lines = (self.node_directory(node) / "nodes.conf").read_text(errors="replace").splitlines()
         except OSError:
@@ -192,12 +192,12 @@ class LocalCluster:
 
 
 def is_own(server: Sequence[str]) -> bool:
-    """Whether it starts Shoal's own nodes, in whichever environment."""
+    """Whether the command starts Shoal's own server, in any Python environment."""
     return tuple(server[1:]) == OWN_SERVER[1:]
 
 
 def server_command(text: str | None) -> tuple[str, ...]:
-    """The command that starts a node: ours, or `text` with its program found. Raises UsageError."""
+    """The command that starts a node: Shoal's, or `text` with its program's full path. Raises UsageError."""
     if text in (None, "shoal"):
         return OWN_SERVER
     try:
@@ -213,9 +213,7 @@ def server_command(text: str | None) -> tuple[str, ...]:
 
 
 def load(directory: Path) -> LocalCluster | None:
-    """The cluster recorded in `directory`; None when there is none. Raises CtlError for a record not
-    readable.
-    """
+    """The cluster recorded in `directory`, or None. Raises CtlError if the record is unreadable."""
     directory = directory.absolute()
     path = directory / STATE_FILE
     try:
@@ -261,7 +259,7 @@ def _cannot(what: str, path: str, error: OSError) -> CtlError:
 
 
 def _original(directory: Path, record: dict[str, Any]) -> Path | None:
-    """Where the record belongs, if that is another directory which has one, too."""
+    """The original's directory, if the record names another directory that still has a record too."""
     home = Path(record.get("directory") or _directory_in_conf(directory, record) or directory)
     if home == directory or not (home / STATE_FILE).exists() or home.samefile(directory):
         return None
@@ -269,7 +267,7 @@ def _original(directory: Path, record: dict[str, Any]) -> Path | None:
 
 
 def _directory_in_conf(directory: Path, record: dict[str, Any]) -> Path | None:
-    """For a record from before it said so: the nodes' configuration does."""
+    """Older records do not name their directory, but the nodes' configuration files do."""
     for node in record["nodes"]:
         with suppress(OSError):
             if home := directory_of((directory / str(node["port"]) / "node.conf").read_text()):
@@ -283,7 +281,7 @@ def _credentials(record: dict[str, Any]) -> Credentials:
 
 
 def save(cluster: LocalCluster) -> None:
-    """Writes the record whole or not at all, for its owner only: it may hold a password. Raises CtlError."""
+    """Writes the record atomically and for its owner only, since it may hold a password. Raises CtlError."""
     record = {
         "format": FORMAT,
         "phase": cluster.phase,
@@ -340,9 +338,9 @@ def prepare(
 
 
 def lay_out(cluster: LocalCluster, text_of: Callable[[LocalNode], str]) -> None:
-    """The files of a new cluster; `text_of` makes those of the nodes.
+    """Creates the files of a new cluster; `text_of` returns each node's configuration.
 
-    Raises CtlError when a directory of a node is there already or cannot be made.
+    Raises CtlError if a node's directory already exists or cannot be created.
     """
     for node in cluster.nodes:
         if cluster.node_directory(node).exists():
@@ -360,7 +358,9 @@ def lay_out(cluster: LocalCluster, text_of: Callable[[LocalNode], str]) -> None:
 
 
 def write_conf(cluster: LocalCluster, node: LocalNode, text: str) -> None:
-    """With the node's directory. For its owner only: it may hold a password. Raises CtlError."""
+    """Creates the node's directory and configuration file. The file is for its owner only, since it may hold
+    a password. Raises CtlError.
+    """
     try:
         cluster.node_directory(node).mkdir(mode=0o750, exist_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
@@ -371,7 +371,7 @@ def write_conf(cluster: LocalCluster, node: LocalNode, text: str) -> None:
 
 
 def refuse_copy(cluster: LocalCluster) -> None:
-    """Raises CtlError: what is to be done with a copy would be done with the original's nodes and files."""
+    """Raises CtlError for a copy: acting on it would affect the original's nodes and files."""
     if cluster.copied_from is None:
         return
     where = f"--dir {shlex.quote(str(cluster.directory))}"
@@ -383,7 +383,7 @@ def refuse_copy(cluster: LocalCluster) -> None:
 
 
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
-    """Starts `nodes`, all at once, and records them: by `server`, or by what is recorded. Raises CtlError."""
+    """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     refuse_copy(cluster)
     chosen = {node.port: server or cluster.server_of(node) for node in nodes}
     for node in nodes:
@@ -406,7 +406,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
 
 
 def _launch_together(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
-    """Python and the modules are loaded once for all: that is most of what a node's start costs."""
+    """Forks the nodes from one process, since loading Python and the modules is most of a start's cost."""
     with spawn_forks(begun(), list(map(cluster.arguments, nodes)), cluster.log_path(nodes[0])) as processes:
         for node, process in zip(nodes, processes, strict=True):
             cluster = cluster.with_process(node.port, process)
@@ -417,9 +417,9 @@ def _launch_together(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> Local
 async def wait_ready(
     cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet, *, timeout_s: float = math.inf
 ) -> None:
-    """Returns when every node answers and has loaded its data, which does not count for the time-out.
+    """Returns once every node answers and has loaded its data. Loading does not count towards the time-out.
 
-    Raises CtlError, with its last log line, for one that ended.
+    Raises CtlError, with the node's last log line, if a node has exited.
     """
     await concurrently(partial(_wait_ready, cluster, node, fleet, timeout_s) for node in nodes)
 
@@ -427,8 +427,7 @@ async def wait_ready(
 async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, timeout_s: float) -> None:
     deadline_s = trio.current_time() + timeout_s
     while trio.current_time() <= deadline_s:
-        # First, so that a stranger's answer on the same port is not taken for that of a node that could not
-        # bind.
+        # Checked first: if the node could not bind its port, another process may be answering there.
         if not node.running:
             pid = node.process.pid if node.process else 0
             raise CtlError(
@@ -456,9 +455,9 @@ async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, time
 async def stop(
     nodes: Sequence[LocalNode], *, timeout_s: float = STOP_TIMEOUT_S, kill: bool = False
 ) -> list[int]:
-    """SIGTERM, then SIGKILL with `kill`; returns the process ids of those still running after all.
+    """Sends SIGTERM, then SIGKILL if `kill`; returns the ids of the processes that are still running.
 
-    Sentinels go first: they would put a replica in the place of a primary that ends before them.
+    Sentinels are stopped first, or they would promote a replica when the primary exits.
     """
     left: list[Process] = []
     for is_sentinel in (True, False):
@@ -468,7 +467,7 @@ async def stop(
 
 
 async def sweep(cluster: LocalCluster) -> None:
-    """Ends and removes what is left of a trial."""
+    """Kills and removes any leftovers of a trial."""
     directory = cluster.directory / TRIAL
     if (left := load(directory)) is not None:
         await stop(left.nodes, timeout_s=0, kill=True)
@@ -476,7 +475,7 @@ async def sweep(cluster: LocalCluster) -> None:
 
 
 def remove(cluster: LocalCluster) -> None:
-    """Removes what `prepare` made, with what the nodes have put into their directories. Raises CtlError."""
+    """Removes the files that `prepare` created, and all in the nodes' directories. Raises CtlError."""
     try:
         for node in cluster.nodes:
             home = cluster.node_directory(node)
@@ -487,7 +486,7 @@ def remove(cluster: LocalCluster) -> None:
         (cluster.directory / STATE_FILE).unlink(missing_ok=True)
         (cluster.directory / STATE_FILE).with_suffix(".tmp").unlink(missing_ok=True)
         if cluster.made_directory:
-            # Not empty: something that is not ours was put there, and stays.
+            # If the directory is not empty, it holds files that are not ours, and they stay.
             with suppress(OSError):
                 cluster.directory.rmdir()
     except OSError as error:
@@ -495,7 +494,7 @@ def remove(cluster: LocalCluster) -> None:
 
 
 def last_words(log: Path, pid: int) -> str:
-    """What a process that has ended said last in its log, without the time stamp."""
+    """The last log message of a process that has exited, without the time stamp."""
     try:
         lines = [line.strip() for line in log.read_text(errors="replace").splitlines() if line.strip()]
     except OSError:
@@ -504,16 +503,16 @@ def last_words(log: Path, pid: int) -> str:
         return "its log is empty"
     if (teller := _TELLER.match(lines[-1])) and int(teller[1]) < pid:
         return (
-            "it has logged nothing"  # the line is from a start before; a child of `pid` has a greater number
+            "it has logged nothing"  # the line is from an earlier start; children of `pid` have greater ids
         )
     if lines[-1].startswith("[") or _SEE_LOG in lines[-1]:
-        # A file that cannot be read: a report of what was read follows the reason, or a line that names none.
+        # An unreadable data file: after the reason comes a report of what was read, or a generic line.
         reasons = [line for line in lines if " # " in line and _SEE_LOG not in line]
         return reasons[-1].partition(" # ")[2] if reasons else lines[-1]
     # A fatal error in the configuration names the directive on the line before.
     if len(lines) > 1 and lines[-2].startswith(">>>"):
         return f"{lines[-2].removeprefix('>>>').strip()}: {lines[-1]}"
-    # Log lines carry the message after a mark of their level.
+    # In a log line, the message follows the log level's mark.
     return next(
         (lines[-1].partition(mark)[2] for mark in (" # ", " * ", " - ") if mark in lines[-1]), lines[-1]
     )

@@ -1,4 +1,4 @@
-"""A local cluster with one node more, or one less. A new node gets the directives that the others have."""
+"""Adds a node to a local cluster, or removes one. A new node gets the same directives as the others."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ctl.execute.node_files import read_directives, users_file
 from ctl.execute.ports import CLUSTER, SENTINELS, SERVERS, taken
 from ctl.plan.passwords import NODES
 
-# What `render` writes by itself, and what is of one node only.
+# Directives that `render` writes itself, or that are specific to one node.
 OF_ONE_NODE = frozenset(
     (
         "port", "bind", "tls-port", "unixsocket", "dir", "logfile", "pidfile", "daemonize",
@@ -27,7 +27,7 @@ OF_ONE_NODE = frozenset(
 
 
 def next_port(cluster: LocalCluster, *, is_sentinel: bool = False) -> int:
-    """The first free port above those of its kind. Raises CtlError for none."""
+    """The first free port above those of the servers, or of the sentinels. Raises CtlError if none is."""
     use = CLUSTER if not cluster.watched else SENTINELS if is_sentinel else SERVERS
     kin = cluster.sentinels if is_sentinel else cluster.servers
     for port in range(max((node.port for node in kin), default=use.default - 1) + 1, use.port_max + 1):
@@ -40,9 +40,9 @@ def next_port(cluster: LocalCluster, *, is_sentinel: bool = False) -> int:
 
 
 def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = ()) -> LocalCluster:
-    """With a node at `port` that runs: made where it is not there, started where it does not run.
+    """Ensures that a node runs at `port`, creating and starting it as needed; returns the updated cluster.
 
-    It has the directives and the ACL users of another, but for those named in `without`. Raises CtlError.
+    A new node copies another's directives and ACL users, except the users in `without`. Raises CtlError.
     """
     node = next((node for node in cluster.nodes if node.port == port), None)
     if node is None:
@@ -57,13 +57,13 @@ def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = ()) ->
 
 
 def pattern(cluster: LocalCluster) -> LocalNode:
-    """The node that a new one is made after: one that runs, and what new ones run, if there is any."""
+    """The template for a new node: preferably one that is running and uses the cluster's default server."""
     servers = [node for node in cluster.nodes if not node.is_sentinel]
     return max(servers, key=lambda node: (node.running, not node.server))
 
 
 def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Iterator[Directive]:
-    """Of the pattern's file, without what is of that node alone, and without these users. Raises CtlError."""
+    """The template's directives, except node-specific ones and the users in `without`. Raises CtlError."""
     node = pattern(cluster)
     home, directives = cluster.node_directory(node), read_directives(cluster.conf_path(node))
     users = users_file(home, directives)
@@ -75,7 +75,7 @@ def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Ite
 
 
 def copy_users(cluster: LocalCluster, home: Path, without: Sequence[str]) -> None:
-    """Gives a new node a file of users like the pattern's, where that has one of its own. Raises CtlError."""
+    """Gives a new node a copy of the template's ACL file, if that has its own. Raises CtlError."""
     node = pattern(cluster)
     theirs = cluster.node_directory(node)
     path = users_file(theirs, read_directives(cluster.conf_path(node)))
@@ -95,9 +95,9 @@ def copy_users(cluster: LocalCluster, home: Path, without: Sequence[str]) -> Non
 
 
 async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCluster:
-    """Without the process at `port`; with `remove`, without its files and its place in the record too.
+    """Stops the node at `port`; with `remove`, also deletes its files and its entry in the record.
 
-    Raises CtlError when it cannot be ended.
+    Raises CtlError if the process cannot be stopped.
     """
     node = next((node for node in cluster.nodes if node.port == port), None)
     if node is None:
@@ -118,7 +118,7 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
 
 
 def with_files(cluster: LocalCluster, changed: Mapping[str, str]) -> LocalCluster:
-    """Recorded: where ctl uses the nodes' own files for TLS, it uses their new ones from now on."""
+    """Updates the record: if ctl shares TLS files with the nodes, it uses their new files from now on."""
     tls = cluster.credentials.tls
     assert tls is not None, "it speaks TLS"
     tls = replace(
@@ -133,7 +133,7 @@ def with_files(cluster: LocalCluster, changed: Mapping[str, str]) -> LocalCluste
 
 
 def with_password(cluster: LocalCluster, password: str, kind: str = NODES) -> LocalCluster:
-    """Recorded: it is what its nodes, or its SENTINELS, are asked with from now on."""
+    """Records the password that ctl uses from now on for the nodes, or for the SENTINELS."""
     of_sentinels = cluster.sentinel_credentials.password if kind == NODES else password
     if kind == NODES:
         cluster = replace(cluster, credentials=replace(cluster.credentials, password=password or None))

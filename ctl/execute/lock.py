@@ -1,21 +1,21 @@
-"""One ctl at a time: a lock in the cluster, with an owner and a lease.
+"""Allows one ctl at a time, by a lock in the cluster with an owner and a lease.
 
-The lock is the string key `{shoal-ctl}:lock`, taken with SET NX PX: whoever finds it there keeps out. Its
-value says who holds it, since when and for what, and ends in a token that no other ctl has. While the holder
-works it reads the value and prolongs the lease, three times in each; a ctl that was killed prolongs nothing,
-so the key is gone one lease later, and nobody has to steal anything. Who meets a lock looks for the length of
-a lease whether it is prolonged: if not, its holder is gone, and the wait ends with the lock taken.
+The lock is the string key `{shoal-ctl}:lock`, taken with SET NX PX. Its value says who holds it, since when
+and for which verb, and ends in a unique token. While the holder works, it checks the value and renews the
+lease three times per lease period. A killed ctl renews nothing, so the key expires one lease later and nobody
+has to steal it. A ctl that finds the lock taken watches it for one lease period. If it is not renewed, its
+holder is gone, and the waiting ctl gets the lock.
 
-The commands are GET, SET, GETEX and DEL of one key, known to Redis since 6.2, to Valkey and to Shoal. The key
-is in an ordinary slot, found by MOVED and ASK like any key, so it may be among the slots that are moved.
+The commands are GET, SET, GETEX and DEL on one key, supported by Redis since 6.2, Valkey and Shoal. The key
+is in an ordinary slot and found by MOVED and ASK like any key, so its slot may be among those being moved.
 
-What it guarantees: of two ctl that reach the same primary of that slot, one works. `check` raises as soon as
-the lease may be over by ctl's own clock, or the key was found to be another's; it is called before every
-command that changes something. What it does not: a fail-over of that primary may lose the key before its
-replica has it, and a ctl that was stopped between `check` and its command sends that command late. Neither
-loses data: nodes refuse SETSLOT from the wrong owner, and keys move by MIGRATE, which is safe beside another.
+Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
+every command that changes something. It raises as soon as the lease may have expired by ctl's own clock, or
+the key has been seen with another owner. Not guaranteed: a fail-over of that primary may lose the key before
+it is replicated, and a ctl suspended between `check` and its command sends that command late. Neither loses
+data: nodes refuse SETSLOT from the wrong owner, and keys move by MIGRATE, which is safe to run concurrently.
 
-It never touches a key of the user: a value under that name that is not in ctl's form is an error.
+The lock never touches a user's key: a value under its name that is not in ctl's format is an error.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class LockedError(CtlError):
 
 
 class LockLostError(CtlError):
-    """The lease is over or may be: another ctl may be at work."""
+    """The lease has expired, or may have: another ctl may be running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ def _user() -> str:
 
 
 class Lock:
-    """A lock held. `check` raises LockLostError when it may not be any more."""
+    """A lock that this ctl holds. `check` raises LockLostError once it may have been lost."""
 
     def __init__(self, place: KeyPlace, owner: Owner, lease_s: float) -> None:
         self._place = place
@@ -105,7 +105,7 @@ class Lock:
 
     @property
     def lost(self) -> bool:
-        """Whether the key was found to be another's, or gone."""
+        """Whether the key was found missing, or with another owner."""
         return bool(self._lost_to)
 
     def check(self) -> None:
@@ -119,15 +119,15 @@ class Lock:
             )
 
     async def keep(self) -> None:
-        """Prolongs the lease until the task is cancelled. Broken links are tried again."""
+        """Renews the lease until the task is cancelled. Retries after a broken link."""
         while True:
             await trio.sleep(self._lease_s / 3)
             if not self._lost_to:
                 await self._prolong()
 
     async def regain(self) -> None:
-        """After the holder has started processes, or restarted the key's own node: the lease may have run out
-        meanwhile. Raises LockLostError when another ctl has taken the lock.
+        """Takes the lock again if the lease expired while the holder started processes or restarted the key's
+        own node. Raises LockLostError if another ctl has taken the lock.
         """
         with trio.move_on_after(self._lease_s):
             while not await self._take_again():
@@ -135,7 +135,7 @@ class Lock:
         self.check()
 
     async def retake(self, on_wait: Callable[[str], None]) -> None:
-        """Takes it again however long that lasts: a fail-over is waited for, and another ctl that works."""
+        """Takes the lock again, waiting as long as needed for a fail-over or for another ctl to finish."""
         while True:
             try:
                 return await self.regain()
@@ -144,7 +144,7 @@ class Lock:
                 await trio.sleep(LOOK_EVERY_S)
 
     async def lend(self) -> None:
-        """Other changes may begin, until `retake`."""
+        """Releases the lock until `retake`, so that other changes can run."""
         await self.release()
         await self._place.fleet.disconnect()
         self._lost_to = "nobody: it was given back"
@@ -160,13 +160,13 @@ class Lock:
         except (LinkError, ReplyError, CtlError):
             return False
         self._lost_to = ""
-        if ours is None:  # it is there, and may be ours
+        if ours is None:  # the key exists, and may be ours
             return await self._prolong() or self.lost
         self._sure_until = asked + self._lease_s
         return True
 
     async def _prolong(self) -> bool:
-        """Whether the lock is ours for another lease."""
+        """Renews the lease; returns whether the lock is still ours."""
         asked = trio.current_time()
         try:
             found = await self._place.call("GET")
@@ -181,7 +181,7 @@ class Lock:
         return True
 
     async def release(self) -> None:
-        """Deletes the key if it is ours beyond doubt; else it ends by itself, within a lease."""
+        """Deletes the key if it is certainly ours; otherwise it expires within one lease."""
         with trio.move_on_after(self._lease_s / 3):
             if await self._prolong():
                 await self._place.call("DEL")
@@ -191,8 +191,8 @@ _LOST_HINT = "Stopped before the next step. Wait until no other ctl is running."
 
 
 class KeyPlace:
-    """The lock's key, wherever its slot is: calls follow MOVED and ASK. Without a cluster the primary among
-    `seeds` has it.
+    """The lock's key, wherever its slot is: calls follow MOVED and ASK. Outside cluster mode, the key is on
+    the primary among `seeds`.
     """
 
     def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], lease_s: float) -> None:
@@ -228,7 +228,7 @@ class KeyPlace:
 
     @property
     def address(self) -> Address:
-        """Where it was last."""
+        """The node where the key was last found."""
         return self._at
 
     def _next_seed(self) -> Address:
@@ -237,7 +237,7 @@ class KeyPlace:
 
 
 def told(text: str, asked: Address) -> Address:
-    """The address of `MOVED 3999 host:port`; an empty host is that of the node that was asked."""
+    """The address in `MOVED 3999 host:port`; an empty host means the node that was asked."""
     where = text.split()[2]
     return Address(asked.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
 
@@ -251,10 +251,10 @@ async def locked(
     *,
     lease_s: float | None = None,
 ) -> AsyncIterator[Lock]:
-    """Holds the lock. Raises LockedError when another ctl is running, CtlError where it cannot be taken.
+    """Holds the lock. Raises LockedError if another ctl is running, CtlError if it cannot be taken.
 
-    It is kept until the block ends, in a task that a cancellation from outside does not reach, so that what
-    is finished in a shield is still under the lock.
+    A shielded task renews the lock until the block ends, so work that finishes under a shield after a
+    cancellation still holds the lock.
     """
     lease_s = LEASE_S if lease_s is None else lease_s
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
@@ -301,7 +301,7 @@ async def _acquire(place: KeyPlace, owner: Owner, on_wait: Callable[[str], None]
 
 
 async def _try(place: KeyPlace, owner: Owner, lease_s: float) -> tuple[Owner | None, int]:
-    """(None, 0) when the lock is `owner`'s now, else who has it and for how many milliseconds more.
+    """(None, 0) if `owner` now has the lock; otherwise the holder and the milliseconds left of its lease.
 
     Raises ReplyError when the cluster refuses.
     """
@@ -317,7 +317,7 @@ async def _try(place: KeyPlace, owner: Owner, lease_s: float) -> tuple[Owner | N
     except LinkError as error:
         raise CtlError(f"the lock of ctl cannot be taken: {error}") from error
     if not isinstance(found, bytes):
-        return await _try(place, owner, lease_s)  # it has just ended
+        return await _try(place, owner, lease_s)  # the lock has just gone
     holder = Owner.parse(found)
     if holder.token == owner.token:
         return None, 0

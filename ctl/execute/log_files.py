@@ -1,4 +1,4 @@
-"""The ends of log files, and what is added to them."""
+"""Reads the tails of log files and follows them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ LOOK_EVERY_S = 0.1
 
 
 def tail(path: Path, line_count: int) -> tuple[list[str], int]:
-    """The last lines, and the size of the file up to them. A file that is not there is empty."""
+    """The last lines, and the file's size when they were read. A missing file counts as empty."""
     try:
         with path.open("rb") as file:
             size = start = file.seek(0, 2)
@@ -29,7 +29,7 @@ def tail(path: Path, line_count: int) -> tuple[list[str], int]:
 
 
 async def follow(paths: Mapping[str, Path], sizes: dict[str, int]) -> AsyncGenerator[tuple[str, str], None]:
-    """(name, line) for every line written after `sizes`, for ever. One that shrank is read anew."""
+    """Yields (name, line) for every line written after `sizes`, for ever. A file that shrank is reread."""
     rest = dict.fromkeys(paths, b"")
     while True:
         for name, path in paths.items():
@@ -41,7 +41,7 @@ async def follow(paths: Mapping[str, Path], sizes: dict[str, int]) -> AsyncGener
 
 
 def read_from(path: Path, offset: int) -> tuple[bytes, int]:
-    """What was written after `offset`, and the size; all of a file that shrank."""
+    """The bytes after `offset`, and the file's size; the whole file if it has shrunk."""
     try:
         with path.open("rb") as file:
             if file.seek(0, 2) < offset:

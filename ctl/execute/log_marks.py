@@ -1,4 +1,4 @@
-"""What the logs of a local cluster tell of fail-overs: their ends at first, then only what is added."""
+"""Finds fail-over events in a local cluster's logs: reads their tails first, then only new lines."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class LogMarks:
             lines, self._sizes[node.port] = tail(path, LINES)
             return lines
         data, size = read_from(path, self._sizes[node.port])
-        # The last line may still be under way: it is read next time.
+        # The last line may be incomplete: it is read next time.
         whole = data.rfind(b"\n") + 1
         self._sizes[node.port] = size - (len(data) - whole)
         return data[:whole].decode(errors="replace").splitlines()

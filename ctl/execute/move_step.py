@@ -1,8 +1,8 @@
-"""Carries out the moves of a change: several at once where their sources differ, in groups of slots.
+"""Runs the moves of a change in groups of slots; moves from different sources run concurrently.
 
-Before a group the journal says which slots it is; between groups is where Ctrl-C takes effect. A primary is
-the source of one group at a time, since what it sends stops it for that time; groups to one target from
-different sources do overlap. At the end of a move all nodes that answer have to agree who owns its slots.
+The journal records each group's slots before it starts, and Ctrl-C takes effect between groups. A primary is
+the source of only one group at a time, since it blocks while it sends. Groups from different sources to one
+target do overlap. At the end of a move, all reachable nodes must agree on the owner of its slots.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ OnGroup = Callable[[Sequence[int]], None]
 
 
 class Meter:
-    """Adds up what was moved, and tells of it now and then."""
+    """Adds up what was moved, and reports progress periodically."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class Meter:
         self._on_progress = on_progress
 
     def expect(self, slots: int) -> None:
-        """So many are left to move, of a change that was stopped; nobody has counted their keys."""
+        """Sets the number of slots that a resumed change has left to move; their key count is unknown."""
         self._totals = (slots, None, None)
 
     @property
@@ -95,9 +95,9 @@ class Numbered:
 
 
 class Movers:
-    """Moves slots by whichever way both ends know.
+    """Moves slots by a method that both source and target support.
 
-    `resumed`: a ctl was stopped in the middle of these moves. `backward`: they are undone.
+    `resumed`: a ctl was stopped in the middle of these moves. `backward`: the moves are being undone.
     """
 
     def __init__(self, site: Site, meter: Meter, *, resumed: bool, backward: bool) -> None:
@@ -112,7 +112,7 @@ class Movers:
         on_group: Callable[[int, Sequence[int]], None],
         on_done: Callable[[int], None],
     ) -> None:
-        """All moves, those of different sources at the same time. Raises CtlError."""
+        """Runs all moves, concurrently for different sources. Raises CtlError."""
         primaries = primary_addresses(await self._site.look())
 
         def mover_for(on_moved: Callable[[Moved], None]) -> Mover:
@@ -120,7 +120,7 @@ class Movers:
             return Mover(site.fleet, primaries, site.credentials, on_moved, guard=site.guard)
 
         mover = mover_for(self._meter.add)
-        # On the way back a half-moved slot goes to its end first, and only the move back counts.
+        # In a rollback, a half-moved slot is first moved completely, and only the move back is counted.
         completer = mover_for(lambda _: None) if self._backward else mover
         by_giver: dict[str, list[Numbered]] = {}
         for each in moves:
@@ -168,8 +168,8 @@ class Movers:
     async def _complete(
         self, snapshot: ClusterSnapshot, mover: Mover, move: Move, on_group: OnGroup
     ) -> SlotSet:
-        """Ends what a ctl that was stopped had begun: jobs that run, and slots that are open. Returns those
-        that `mover` has moved.
+        """Finishes the running jobs and open slots that a stopped ctl left. Returns the slots that `mover`
+        has moved.
         """
         source, target = snapshot.member(move.source), snapshot.member(move.target)
         if target is not None and target.view is not None:
@@ -213,13 +213,13 @@ class Movers:
                 on_group(group)
                 await mover.move(route, group)
             self._meter.atomic_slots += len(group)
-            # The nodes move them: what arrived is as many keys as were counted, of the size estimated.
+            # The nodes moved the keys themselves, so report the earlier count and the estimated size.
             keys = sum(counts[slot] for slot in group)
             self._meter.add(Moved(keys=keys, size_bytes=round(keys * key_bytes)))
 
 
 def settled_slots(snapshot: ClusterSnapshot, slots: SlotSet, owner: str) -> SlotSet:
-    """Those of `slots` that every primary that answers knows to be `owner`'s, and that nobody has open."""
+    """The `slots` that all reachable primaries assign to `owner`, and that no node has open."""
     settled = slots
     for view in snapshot.views:
         if view.myself.is_primary:

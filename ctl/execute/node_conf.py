@@ -1,7 +1,7 @@
 """The redis.conf of a local node, and the sentinel.conf of a local sentinel.
 
-A file and not arguments: a restart, by ctl or by hand, needs nothing but the file; CONFIG REWRITE has a place
-to write to; and a password does not show in the list of processes.
+ctl uses a file rather than arguments for three reasons: a restart, by ctl or by hand, needs only the file;
+CONFIG REWRITE has a file to write to; and passwords do not show in the process list.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ EMPTY = '""'
 def parse_options(options: Iterable[str], arguments: Sequence[str]) -> list[Directive]:
     """Directives from `name=value` options and from `--name value …` arguments, in that order.
 
-    Raises UsageError for what has neither form, and for directives that create itself decides.
+    Raises UsageError for input in neither form, and for directives that `create` sets itself.
     """
     directives = [*map(_from_option, options), *_from_arguments(arguments)]
     for name, _ in directives:
@@ -75,7 +75,7 @@ def _from_option(option: str) -> Directive:
 
 
 def _one_word(value: str) -> str:
-    """A value that is one word whatever is in it; one in double quotes is already as redis.conf wants it."""
+    """Quotes `value` as a single argument for redis.conf, unless it is already in double quotes."""
     is_quoted = len(value) > 1 and re.fullmatch(r'"([^"\\]|\\.)*"', value)
     return value if is_quoted else quoted(value)
 
@@ -97,7 +97,7 @@ def _from_arguments(arguments: Sequence[str]) -> list[Directive]:
 
 
 def shifted(directives: Iterable[Directive], by: int) -> list[Directive]:
-    """For the node whose port is so much higher: its other ports are, too."""
+    """The directives for a node whose port is higher by `by`: its other ports are shifted as well."""
     return [
         (name, str(int(value) + by) if name in _PORTS and value.isdecimal() and int(value) else value)
         for name, value in directives
@@ -109,8 +109,8 @@ def render(
 ) -> str:
     """The file's text. `extra` wins over what create would set by itself.
 
-    With `tls`, which is how ctl speaks to the node, nobody speaks to it in the clear: clients, bus and
-    replication are over TLS, with ctl's own files unless `extra` names others.
+    With `tls` (ctl's own options for connecting), the node accepts no plain connections: clients, bus and
+    replication all use TLS, with ctl's own files unless `extra` names others.
     """
     base: list[Directive] = [
         *_place(host, port, directory, tls),
@@ -132,7 +132,7 @@ def render_server(
     tls: TlsOptions | None,
     primary: Address | None,
 ) -> str:
-    """The same for a server of its own, a replica of `primary` if there is one."""
+    """Like `render`, for a standalone server; a replica of `primary` if that is given."""
     base = [*_place(host, port, directory, tls), *_replication(extra)]
     if _needs_announcing(host):
         base.append(("replica-announce-ip", host))
@@ -143,7 +143,7 @@ def render_server(
 
 @dataclass(frozen=True, slots=True)
 class Watching:
-    """What a sentinel is told of a primary."""
+    """A sentinel's settings for one primary."""
 
     name: str
     primary: Address
@@ -161,7 +161,7 @@ def render_sentinel(
     given: Credentials,
     own_password: str | None = None,
 ) -> str:
-    """A sentinel.conf. `given` is what the servers take, and the sentinels, unless those have their own."""
+    """A sentinel.conf. `given` is the servers' login, and also the sentinels' without `own_password`."""
     password, tls = given.password, given.tls
     name, primary = watching.name, watching.primary
     own: list[Directive] = [*_place(host, port, directory, tls)]
@@ -181,7 +181,7 @@ def render_sentinel(
 
 
 def _place(host: str, port: int, directory: Path, tls: TlsOptions | None) -> list[Directive]:
-    """Where it listens and keeps its files."""
+    """The directives for where a node listens and keeps its files."""
     return [
         *([("port", str(port))] if tls is None else _tls_directives(port, tls)),
         ("bind", host),
@@ -194,14 +194,14 @@ def _place(host: str, port: int, directory: Path, tls: TlsOptions | None) -> lis
 def _replication(extra: Sequence[Directive]) -> list[Directive]:
     password = dict(extra).get("requirepass")
     return [
-        # The wait for further replicas that could share a snapshot: five seconds for nothing on one machine.
+        # By default a primary waits five seconds for more replicas to share a snapshot; pointless here.
         ("repl-diskless-sync-delay", "0"),
         *([("masterauth", password)] if password else []),
     ]
 
 
 def _needs_announcing(host: str) -> bool:
-    """The kernel connects from 127.0.0.1 to every loopback address: that is what others would take it for."""
+    """Loopback connections all come from 127.0.0.1, so peers would take that for the node's address."""
     return host.startswith("127.") and host != "127.0.0.1"
 
 
@@ -232,7 +232,7 @@ _DIRECTORY = re.compile(r'^dir "?(/.*?)"?$', re.MULTILINE)
 
 
 def directory_of(text: str) -> Path | None:
-    """The `dir` of a redis.conf, which is absolute in ours."""
+    """The `dir` of a redis.conf; it is absolute in the files that ctl writes."""
     found = _DIRECTORY.search(text)
     return Path(re.sub(r"\\(.)", r"\1", found[1])) if found else None
 
@@ -240,8 +240,8 @@ def directory_of(text: str) -> Path | None:
 def relocated(text: str, old: Address, new: Address, directory: Path) -> str:
     """The redis.conf of a copied node, for `new` and `directory`.
 
-    What the node announced leads to the original, and goes. Paths below its directory, or beside it, become
-    those of the copy.
+    Announced addresses point to the original, so they are removed. Paths inside or beside the node's
+    directory are changed to those of the copy.
     """
     was = directory_of(text) or directory
     moves = [(_inside(was), _inside(directory)), (f"{_inside(was.parent)}/", f"{_inside(directory.parent)}/")]
@@ -265,21 +265,21 @@ def relocated(text: str, old: Address, new: Address, directory: Path) -> str:
 
 
 def _inside(path: Path) -> str:
-    """As it stands between double quotes."""
+    """The path, escaped for use between double quotes."""
     return quoted(str(path))[1:-1]
 
 
 def quoted(text: str) -> str:
-    """`text` as one word of a redis.conf."""
+    """`text` quoted as one argument for redis.conf."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'
 
 
 def reconciled(edited: str, rewritten: str) -> tuple[str, list[str]]:
-    """A file that somebody has edited, after its node has rewritten it from memory.
+    """Merges a hand-edited file with the version that its node has since rewritten from memory.
 
-    Returns the text in which what the editor wrote counts, and the names of directives for which that makes
-    a difference. Users whom both have, and whose replica a server is, are as the node has them.
+    Returns the text in which the edits win, and the names of the directives for which that makes a
+    difference. The node's version wins for `replicaof` and for users that both versions have.
     """
     theirs, ours = _by_name(edited), _by_name(rewritten)
     differ = [
@@ -300,8 +300,8 @@ def reconciled(edited: str, rewritten: str) -> tuple[str, list[str]]:
 
 
 def without_usual_user(before: str, rewritten: str) -> str:
-    """Without the default user as every node has it, which nodes write down though it was not there: it would
-    keep the next start from taking users from an aclfile.
+    """Drops the unmodified default user, which a node writes even if the file did not have it. That line
+    would stop the next start from loading users from an aclfile.
     """
     if "user default" in _by_name(before):
         return rewritten
@@ -311,7 +311,7 @@ def without_usual_user(before: str, rewritten: str) -> str:
 
 
 def _by_name(text: str) -> dict[str, list[str]]:
-    """Lines by what they are about."""
+    """The lines grouped by `_name`."""
     lines: dict[str, list[str]] = {}
     for line in map(str.strip, text.splitlines()):
         if line and not line.startswith("#"):
@@ -328,7 +328,7 @@ def _name(line: str) -> str:
 
 
 def _values(lines: Sequence[str]) -> list[str]:
-    """Without quotes, and sizes in bytes: a node writes them in its own way."""
+    """The values, unquoted and with sizes in bytes, because a node rewrites them in its own format."""
     return [_size(word.strip("\"'").lower()) for line in lines for word in line.split()[1:]]
 
 

@@ -1,4 +1,4 @@
-"""Files in a local node's directory that another program is to read than the one that wrote them."""
+"""Prepares a local node's files to be read by a different server program from the one that wrote them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir", "appendfile
 
 
 def read_directives(path: Path) -> list[Directive]:
-    """Those of a node.conf, in their order. Raises CtlError."""
+    """The directives of a node.conf, in order. Raises CtlError."""
     lines = [line.strip() for line in read_text(path).splitlines()]
     pairs = [line.partition(" ") for line in lines if line and not line.startswith("#")]
     return [(name.lower(), value.strip()) for name, _, value in pairs]
@@ -37,7 +37,7 @@ def users_file(home: Path, directives: Sequence[Directive]) -> Path | None:
 
 
 def translate(paths: Iterable[Path], server: str) -> None:
-    """Puts users in files into words that `server` knows. Raises CtlError."""
+    """Rewrites the ACL users in these files with rules that `server` understands. Raises CtlError."""
     for path in paths:
         text = read_text(path)
         if (new := understood(text, server)) != text:
@@ -53,7 +53,7 @@ def read_text(path: Path) -> str:
 
 
 def put(path: Path, text: str) -> None:
-    """Replaces a file that is there at once, for whoever may read it. Raises CtlError."""
+    """Atomically replaces an existing file, keeping its permissions. Raises CtlError."""
     temporary = path.with_name(path.name + ".tmp")
     try:
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
@@ -71,7 +71,7 @@ def data_files(directives: Sequence[Directive]) -> list[str]:
 
 
 async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, names: Sequence[str]) -> None:
-    """What the running node would read if it started now. Raises CtlError."""
+    """Saves and copies the data files that the running node would load if it started now. Raises CtlError."""
     try:
         await fleet.call(node, "BGSAVE", "SCHEDULE")
         while b"rdb_bgsave_in_progress:1" in (info := await _persistence(fleet, node)):
@@ -92,7 +92,7 @@ async def _persistence(fleet: Fleet, node: Address) -> bytes:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Files of an append-only directory come and go while it is rewritten."""
+    """Retries, because the files of an append-only directory come and go during a rewrite."""
     for left in reversed(range(COPIES_MAX)):
         try:
             if source.is_dir():
@@ -107,10 +107,10 @@ def _copy(source: Path, target: Path) -> None:
 
 
 class DataFiles:
-    """The data of a node that has them from its primary as well. One program may not be able to read what
-    another has written; then they are set aside, and the node copies all of its primary's.
+    """The data files of a replica. One server program may be unable to read another's files; they are then
+    set aside, and the node does a full sync from its primary.
 
-    Raises CtlError from each.
+    The methods raise CtlError.
     """
 
     def __init__(self, home: Path, names: Sequence[str]) -> None:
@@ -119,7 +119,7 @@ class DataFiles:
         self._names = names
 
     def set_aside(self) -> bool:
-        """Whether there was anything. What the former program wrote stays when this is called again."""
+        """Returns whether there were any files. A second call keeps the files that the first set aside."""
         there = [name for name in self._names if (self._home / name).exists()]
         if there and self._aside.exists():
             self._remove(there)
@@ -128,14 +128,14 @@ class DataFiles:
         return bool(there)
 
     def bring_back(self) -> None:
-        """As they were set aside, if they were."""
+        """Restores the files that were set aside, if any."""
         if self._aside.exists():
             self._remove([name for name in self._names if (self._home / name).exists()])
             self._move([path.name for path in self._aside.iterdir()], self._aside, self._home)
             self.forget()
 
     def forget(self) -> None:
-        """The node has its primary's data."""
+        """Deletes the files that were set aside, once the node has its primary's data."""
         shutil.rmtree(self._aside, ignore_errors=True)
 
     def _move(self, names: Sequence[str], source: Path, target: Path) -> None:

@@ -1,7 +1,7 @@
-"""Looks at a cluster for the dashboard: one series of looks, however many people watch.
+"""Polls a cluster for the dashboard: one series of polls, however many people watch.
 
-A look costs each node what `ctl cluster watch` costs it. A closer one, with configuration, users, keys by
-slot and some keys, is taken now and then, and soon after something has happened.
+A poll (`Look`) costs each node as much as `ctl cluster watch` does. A detailed inspection, with
+configuration, users, keys per slot and sampled keys, runs periodically and soon after an event.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CLOSER_EVERY_S = 30.0
 CLOSER_AFTER_S = 5.0
 TAKEOVERS_KEPT = 5
 TELLING = ("role", "state", "failed", "recovered")
-"""Events after which there may be a fail-over more to tell of."""
+"""Event kinds that may mean a new fail-over to report."""
 
 TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
 LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[Closer | None]]
@@ -41,7 +41,7 @@ LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[Closer | None]]
 
 @dataclass(frozen=True)
 class Look:
-    """One look at the cluster, with the one before it and what has happened between them."""
+    """One poll of the cluster, with the previous sample and the events in between."""
 
     number: int
     before: Sample | None
@@ -53,14 +53,14 @@ class Look:
 
 
 class Observer:
-    """`first` has to come before `run`, and before all else. `closer` and `takeovers` are replaced, never
-    changed, when there is something new.
+    """Call `first` before `run` or anything else. On an update, `closer` and `takeovers` are replaced, never
+    modified in place.
     """
 
     def __init__(
         self, sample: TakeSample, look_closer: LookCloser, local: LocalCluster | None, interval_s: float
     ) -> None:
-        """`local` is the cluster when ctl started it here: then its logs can be read."""
+        """`local` is set if ctl started the cluster on this machine, so that its logs can be read."""
         self._sample = sample
         self._look_closer = look_closer
         self._local = local
@@ -80,7 +80,7 @@ class Observer:
         self._read_takeovers()
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Polls until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._run_closer)
             started = trio.current_time()
@@ -96,7 +96,7 @@ class Observer:
                 self._looked = trio.Event()
 
     async def after(self, number: int) -> Look:
-        """The latest look, as soon as there is one after `number`."""
+        """The latest poll, as soon as there is one newer than `number`."""
         while self.look.number <= number:
             await self._looked.wait()
         return self.look
@@ -130,7 +130,7 @@ class Observer:
         return Look(number, before, now, happened, found, under_way, trouble)
 
     def _under_way(self, now: Sample) -> tuple[list[UnderWay], str]:
-        """What journals on this machine say; and what is wrong with them."""
+        """The unfinished changes in this machine's journals, and an error text if they cannot be read."""
         try:
             found = unfinished(journals_of(self._local), now.snapshot)
         except CtlError as error:
@@ -148,7 +148,7 @@ class Observer:
         ], ""
 
     def _read_takeovers(self) -> None:
-        """From the logs of a local cluster, else from the events seen."""
+        """Finds fail-overs in the logs of a local cluster, or else in the observed events."""
         names = {member.node_id: member.name for member in self.look.now.snapshot.members}
         if self._logs is not None:
             marks = self._logs.read(names)

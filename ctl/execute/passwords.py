@@ -1,8 +1,8 @@
-"""Changes a user's password step by step, or takes the change back, while clients go on.
+"""Rotates a user's password step by step, or rolls that back, while clients keep working.
 
-Whatever is to be so is looked up at every node in every round. So a node that was down gets the new password
-when it is back, one that has joined gets it too, and a fail-over makes no difference: users and settings are
-each node's own. Nodes log in with the new password only when every member takes it.
+Every round checks the wanted state on every node. So a node that was down gets the new password when it is
+back, a node that has joined gets it too, and a fail-over makes no difference: each node has its own users and
+settings. Nodes log in with the new password only once every member accepts it.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ ENTRIES_ASKED = 128
 async def holdings_of(
     deployment: Deployment, snapshot: ClusterSnapshot, user: str, among: Collection[str] = (NODES, SENTINELS)
 ) -> dict[str, Holding]:
-    """What those who answer know of `user`, by id. Raises CtlError for one that may not be asked."""
+    """What each reachable member knows about `user`, by id. Raises CtlError if a member refuses to say."""
     found: dict[str, Holding] = {}
 
     async def one(member: Member, view: NodeView) -> None:
@@ -74,8 +74,8 @@ async def holdings_of(
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """What one look found: `holdings` are of the members that answered all that they were asked. `unready` is
-    what sentinels lack, a phrase.
+    """The findings of one round. `holdings` covers the members that answered every question. `unready` is a
+    phrase that says what the sentinels still lack.
     """
 
     snapshot: ClusterSnapshot
@@ -90,7 +90,7 @@ class Round:
 
     @property
     def missing(self) -> list[str]:
-        """Phrases about members that did not, or do not have the user."""
+        """Phrases for what is still missing: members that did not answer, or lack the user."""
         lacking = [str(address) for address, holding in self.nodes if holding.passwords is None]
         return [
             *(f"{name} does not answer" for name in silent(self.snapshot, self.holdings, self.among)),
@@ -100,7 +100,7 @@ class Round:
 
 
 class Rotation:
-    """One step of a rotation, at work on a cluster."""
+    """Runs one step of a password rotation on a cluster."""
 
     def __init__(self, site: Site, step: PasswordStep) -> None:
         self._site = site
@@ -110,7 +110,7 @@ class Rotation:
         self._started = trio.current_time()
 
     async def add(self) -> None:
-        """The nodes that answer take the new password, too."""
+        """Makes the reachable nodes accept the new password too."""
         await self._round(self._new)
 
     async def settle(self) -> None:
@@ -118,22 +118,22 @@ class Rotation:
         await self._until_unused(self._old, self._new)
 
     async def drop(self) -> None:
-        """The new password is the only one. Raises RevertedError when a client is refused for that."""
+        """Removes all passwords but the new one. Raises RevertedError if that locks a client out."""
         await self._keep_only(self._new, lambda _: self._new)
 
     async def take_back_drop(self) -> None:
-        """The old passwords work again, beside the new one."""
+        """Makes the old passwords work again, alongside the new one."""
         await self._round(self._old)
 
     async def take_back_add(self) -> None:
-        """All is as it was before, once nobody uses the new password any more."""
+        """Restores the original passwords, once nobody uses the new one any more."""
         await self._until_unused(self._new, self._old)
         await self._keep_only(self._old, lambda node: frozenset(self._step.before.get(node, self._old)))
 
-    # One look at all nodes, and what that calls for
+    # One round: check all nodes and make the changes that they need
 
     async def _round(self, wanted: frozenset[str]) -> Round:
-        """All nodes that answer take `wanted`; when all members do, they log in with one of these, too."""
+        """Makes the reachable nodes accept `wanted`. Once all members do, they also log in with one."""
         site, step = self._site, self._step
         snapshot = await site.look(patience_s=PATIENCE_S)
         holdings = await holdings_of(site.deployment, snapshot, step.user, step.among)
@@ -158,15 +158,15 @@ class Rotation:
         return replace(found, unready=unready)
 
     async def _mark(self, node: Address) -> None:
-        """Whoever connects from now on has a greater number, and may know the new password."""
+        """Records a client id: clients that connect later get a greater id and may know the new password."""
         with suppress(LinkError, ReplyError):
             async with await self._site.deployment.fleet_of(node).connect(node) as client:
                 number = await client.call("CLIENT", "ID")
                 self._site.marks.setdefault(node, number if isinstance(number, int) else 0)
 
     async def _change(self, node: Address, commands: Sequence[Sequence[str]]) -> None:
-        """Carried out as one, and written to the node's files. One that does not answer has its turn in the
-        next round. Raises CtlError.
+        """Runs the commands atomically and saves the node's files. An unreachable node is retried in the next
+        round. Raises CtlError.
         """
         what = " ".join(commands[0][:2])
         fleet = self._site.deployment.fleet_of(node)
@@ -192,7 +192,7 @@ class Rotation:
             self._site.note(text)
 
     def _readable(self, wanted: Collection[str], found: Round) -> str | None:
-        """One of these passwords itself: as ctl was given it, or as a node keeps it."""
+        """The plain text for one of the `wanted` hashes, if ctl was given it or a node stores it."""
         logins = [fleet.credentials.password for fleet in self._site.deployment.fleets.values()]
         given = [*self._site.secrets, *logins, self._step.former]
         kept = [word for _, holding in found.nodes for word in (holding.requirepass, holding.own)]
@@ -209,7 +209,7 @@ class Rotation:
     # Who still uses a password
 
     async def _until_unused(self, leaving: frozenset[str], wanted: frozenset[str]) -> None:
-        """Others may change the cluster meanwhile. Raises CtlError when it lasts too long."""
+        """Waits until no client uses `leaving`, with the lock released. Raises CtlError on a timeout."""
         async with self._site.lent():
             while True:
                 found = await self._round(wanted)
@@ -219,7 +219,7 @@ class Rotation:
                 await self._wait(left)
 
     async def _wait(self, left: Sequence[str]) -> None:
-        """Tells what is missing. Raises CtlError when that has lasted long enough."""
+        """Reports what is missing and sleeps. Raises CtlError once the step's time limit is reached."""
         limit_s = self._step.wait_s
         if limit_s is not None and trio.current_time() - self._started >= limit_s:
             raise CtlError("; ".join(left), "The old and the new password both work.")
@@ -227,7 +227,7 @@ class Rotation:
         await trio.sleep(LOOK_EVERY_S)
 
     async def _users_of(self, found: Round, passwords: frozenset[str]) -> list[str]:
-        """Who is logged in with one of them, or was a moment ago, in phrases."""
+        """Phrases that name the clients logged in with one of `passwords`, now or a moment ago."""
         connected: list[str] = []
         lately: list[str] = []
         for address, holding in found.nodes:
@@ -247,8 +247,8 @@ class Rotation:
         return []
 
     async def _connected_before(self, node: Address, passwords: frozenset[str]) -> list[str]:
-        """Clients that logged in before there was a new password: all that other servers tell. A ctl that
-        goes on with the work of another one has no mark, and takes the number of its own link.
+        """Clients that logged in before the new password existed; other servers reveal no more than that. A
+        ctl that resumes another's work has no mark, and uses the id of its own connection.
         """
         if passwords == self._new:
             return []
@@ -258,7 +258,7 @@ class Rotation:
         return [line for line in lines if is_before(line, mark, age_s, self._step.user)]
 
     async def _clients(self, node: Address, *which: str | int) -> tuple[int, list[str]]:
-        """The number of our own link, and the other lines of CLIENT LIST. None of a node that is gone."""
+        """Our own client id, and the other lines of CLIENT LIST; no lines if the node is unreachable."""
         fleet = self._site.deployment.fleet_of(node)
         try:
             own, reply = await fleet.pipeline(node, [("CLIENT", "ID"), ("CLIENT", "LIST", *which)])
@@ -269,10 +269,10 @@ class Rotation:
         number = own if isinstance(own, int) else 0
         return number, [line for line in text_of(reply).splitlines() if not line.startswith(f"id={number} ")]
 
-    # The end
+    # The last step
 
     async def _keep_only(self, safe: frozenset[str], wanted: Callable[[str], frozenset[str]]) -> None:
-        """Each node, by its id, has the `wanted` passwords and no other, and nodes log in with a `safe` one.
+        """Leaves each node only the passwords `wanted` for its id; nodes log in with a `safe` one.
 
         Raises CtlError.
         """
@@ -293,7 +293,7 @@ class Rotation:
             await self._bring_back_if_refused(found, started, suspects)
 
     async def _limit(self, node: Address, holding: Holding, wanted: frozenset[str], found: Round) -> None:
-        """requirepass follows, since other tools go by it."""
+        """Sets exactly the `wanted` passwords. Updates requirepass too, since other tools rely on it."""
         user = self._step.user
         commands: list[tuple[str, ...]] = []
         if user == DEFAULT and holding.requirepass and hash_of(holding.requirepass) not in wanted:
@@ -304,8 +304,8 @@ class Rotation:
             await self._change(node, [*commands, ("ACL", "SETUSER", user, "resetpass", *rules)])
 
     async def _bring_back_if_refused(self, found: Round, started: float, suspects: set[Who]) -> None:
-        """For servers that do not tell who uses which password. Raises RevertedError for somebody refused who
-        was not a suspect, with a wrong password, before.
+        """For servers that do not report who uses which password. If a client is refused, restores the old
+        password and raises RevertedError. `suspects` had a wrong password before, and are ignored.
         """
         self._site.tell(Waiting(f"is anybody refused within {self._step.quiet_s:g} s?"))
         while (for_s := trio.current_time() - started) < self._step.quiet_s:
@@ -319,7 +319,7 @@ class Rotation:
             await trio.sleep(LOOK_EVERY_S)
 
     async def _refused(self, found: Round, for_s: float) -> set[Who]:
-        """Whose password was refused since then, as ACL LOG tells."""
+        """The clients whose password was refused in the last `for_s` seconds, according to ACL LOG."""
         refused_ones = set()
         for address, _ in found.nodes:
             try:

@@ -1,7 +1,7 @@
-"""Free ports for local nodes: a run of client ports whose bus ports (+ 10000) are free as well.
+"""Free ports for local nodes: a range of client ports whose bus ports (+ 10000) are free as well.
 
-Both lie below 32768, where Linux begins to hand out ports for outgoing connections: a port above could be
-taken by a client of anything between two starts of a node.
+Both lie below 32768, where Linux's ephemeral ports start: any outgoing connection could take a higher port
+between two starts of a node.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ BASE_PORT_MIN = 1024
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """What a run of ports is for: `default` is where it begins unless `option` says otherwise."""
+    """The purpose of a port range. It starts at `default` unless the option `option` is given."""
 
     default: int
     option: str
@@ -36,7 +36,7 @@ SENTINELS = Use(26379, "--sentinel-port", has_bus=False)
 
 
 def is_free(host: str, port: int) -> bool:
-    """Whether a server could listen on it now. Raises UsageError when `host` is not of this machine."""
+    """Whether a server could listen on the port now. Raises UsageError if `host` is not this machine."""
     try:
         family, _, _, _, where = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, socket.SOCK_STREAM) as probe:
@@ -54,7 +54,7 @@ def is_free(host: str, port: int) -> bool:
 
 
 def taken(host: str, base_port: int, count: int, *, has_bus: bool = True) -> list[int]:
-    """Ports of the run that something listens on, itself or on its bus port."""
+    """The ports in the range that are in use, or whose bus port is."""
     return [
         port
         for port in range(base_port, base_port + count)
@@ -63,9 +63,9 @@ def taken(host: str, base_port: int, count: int, *, has_bus: bool = True) -> lis
 
 
 def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tuple[int, list[int]]:
-    """The first port of a free run of `count`, and the ports in the way of the default run.
+    """The first port of a free range of `count` ports, and the busy ports that block the default range.
 
-    With `wanted` only that run will do. Raises UsageError for a run out of bounds, CtlError when it is taken.
+    With `wanted`, only that range will do. Raises UsageError if it is out of bounds, CtlError if it is taken.
     """
     base_port = use.default if wanted is None else wanted
     last = use.port_max - count + 1

@@ -1,8 +1,8 @@
-"""Background processes that outlive ctl, and how to know one again.
+"""Starts background processes that outlive ctl, and recognises them later.
 
-A process id alone is not enough: the system gives it to another process some day, and a signal meant for a
-node would hit a stranger. So a process is known by its id and its birth: the boot it belongs to and its start
-in that boot, in clock ticks (field 22 of /proc/PID/stat). A zombie counts as gone.
+A process id alone is not enough: the system eventually reuses it, and a signal meant for a node would hit
+another process. So a process is identified by its id and its `birth`: the boot id and its start time in that
+boot, in clock ticks (field 22 of /proc/PID/stat). A zombie counts as gone.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ def spawn(command: Sequence[str], log: Path) -> Process:
 
 @contextmanager
 def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> Iterator[list[Process]]:
-    """Has `forking` fork a process for the arguments of each node; see node.app.together.
+    """Makes `forking` fork one process for each node's arguments; see node.app.together.
 
-    They begin when the block has ended, and end when it ends with an error, or with this process. So what has
-    been noted down in it is all that there will be. What `forking` itself complains of is appended to `log`.
+    The nodes start when the block ends. They exit instead if the block raises or this process dies, so no
+    node runs that the block has not recorded. The standard error of `forking` is appended to `log`.
     Raises OSError.
     """
     process, complaints = forking
@@ -51,12 +51,12 @@ def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> 
     assert process.stdout is not None
     try:
         with process, process.stdin, process.stdout:
-            with suppress(BrokenPipeError):  # it has ended, and says why
+            with suppress(BrokenPipeError):  # it has exited; its standard error says why
                 words = (word for arguments in nodes for word in arguments)
                 process.stdin.write(b"".join(os.fsencode(word) + b"\0" for word in words) + b"\0")
             pids = [int(process.stdout.readline() or 0) for _ in nodes]
             yield [Process(pid, _birth(pid) or "") for pid in pids]
-            with suppress(BrokenPipeError):  # all of them have ended by themselves
+            with suppress(BrokenPipeError):  # all the nodes have already exited
                 process.stdin.write(bytes(len(nodes)))
     finally:
         with (
@@ -74,7 +74,7 @@ def is_running(process: Process) -> bool:
 
 
 def send_signal(process: Process, number: signal.Signals) -> None:
-    """To this process or none."""
+    """Signals the process only if it is still the same one."""
     if is_running(process):
         with suppress(ProcessLookupError):
             os.kill(process.pid, number)
@@ -83,7 +83,7 @@ def send_signal(process: Process, number: signal.Signals) -> None:
 async def terminate(processes: Iterable[Process], *, timeout_s: float, kill: bool) -> list[Process]:
     """SIGTERM, then waits until all are gone; returns those that still run after `timeout_s`.
 
-    With `kill` these get SIGKILL and are waited for.
+    With `kill`, the remaining ones then get SIGKILL and are waited for.
     """
     waiting = [process for process in processes if is_running(process)]
     for process in waiting:
@@ -111,6 +111,6 @@ def _birth(pid: int) -> str | None:
         boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     except (FileNotFoundError, ProcessLookupError):
         return None
-    # The name, field 2, stands in parentheses and may hold anything, blanks and parentheses too.
+    # The name, field 2, is in parentheses and may contain anything, including spaces and parentheses.
     state, *fields = stat.rpartition(")")[2].split()
     return None if state in "ZX" else f"{boot}:{fields[18]}"

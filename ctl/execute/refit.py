@@ -1,9 +1,9 @@
-"""Values that a node does not take are written in another way.
+"""Re-encodes values that a node refuses to restore.
 
-Keys go into a cluster as they stand in a file. A node that is older than a value's type refuses it, although
-it could hold the value: a stream, say, or a small set. And Redis and Valkey do not read each other's hashes
-whose fields expire. Such a value is read here and written anew, first as Redis reads it. How a node took one
-is kept, and the next of that type goes there so at once.
+Keys go into a cluster as they are encoded in the file. A node that is older than a value's encoding refuses
+it, although it could hold the value: a stream, say, or a small set. Redis and Valkey also cannot read each
+other's hashes with expiring fields. Such a value is decoded and encoded again here, in Redis's format first.
+The format that a node accepted is remembered, and used straight away for its next value of that type.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _UNREADABLE = ("DUMP payload version", "Bad data format")
 
 
 def is_unreadable(reply: Reply) -> bool:
-    """Whether that is why RESTORE was refused."""
+    """Whether RESTORE was refused because the node cannot read the payload."""
     return isinstance(reply, ReplyError) and any(words in reply.text for words in _UNREADABLE)
 
 
 def rewritten(entry: Entry, way: FieldExpiry) -> Entry:
-    """The same entry where nothing else can be made of it."""
+    """The entry encoded in `way`; unchanged if its payload cannot be decoded."""
     try:
         value = load_payload(entry.payload, relaxed=True)
     except RdbError:
@@ -38,13 +38,13 @@ def rewritten(entry: Entry, way: FieldExpiry) -> Entry:
 
 
 class Refits:
-    """What the nodes of a cluster took."""
+    """Remembers which format each node accepted for each type."""
 
     def __init__(self) -> None:
         self._ways: dict[tuple[Address, bytes], FieldExpiry] = {}
 
     async def fit(self, nodes: Sequence[Address], entries: Sequence[Entry]) -> Sequence[Entry]:
-        """Each entry as the node beside it took others of its type."""
+        """Encodes each entry in the format that its node, in `nodes`, accepted for that type before."""
         if not self._ways:
             return entries
         return await trio.to_thread.run_sync(lambda: list(map(self._fitting, nodes, entries)))
@@ -54,10 +54,10 @@ class Refits:
         return entry if way is None else rewritten(entry, way)
 
     def took(self, node: Address, entry: Entry, way: FieldExpiry) -> None:
-        """`entry` is what was refused before."""
+        """Records that `node` accepted `way`. `entry` is the original, which it refused."""
         self._ways[node, _type_of(entry)] = way
 
 
 def _type_of(entry: Entry) -> bytes:
-    """Type code and version: both families have a type 22."""
+    """The type code and version. The code alone is ambiguous: Redis and Valkey both have a type 22."""
     return entry.payload[:1] + entry.payload[-FOOTER_BYTES:-8]

@@ -1,4 +1,4 @@
-"""Stops nodes and starts them again: processes of a local cluster, others by commands of the operator's."""
+"""Stops and restarts nodes: those of a local cluster directly, others with the operator's commands."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ READY_TIMEOUT_S = 60.0
 
 
 class Restarter(Protocol):
-    """Raises CtlError from each."""
+    """Every method may raise CtlError."""
 
     def check(self, member: Member) -> None: ...
     async def stop(self, member: Member) -> None: ...
@@ -29,7 +29,7 @@ class Restarter(Protocol):
 
 
 class OwnProcesses:
-    """Those that ctl has started."""
+    """Restarts processes that ctl has started."""
 
     def __init__(self, cluster: LocalCluster, fleet: Fleet) -> None:
         self._cluster, self._fleet = cluster, fleet
@@ -55,7 +55,7 @@ class OperatorCommands:
         self._stop, self._start = stop, start
 
     def check(self, member: Member) -> None:
-        """Nothing can be told of a command before it is run."""
+        """A command cannot be checked before it is run."""
 
     async def stop(self, member: Member) -> None:
         await run_command(self._stop, member)
@@ -72,15 +72,15 @@ class OperatorRestarts:
         self._run_before = ""
 
     def check(self, member: Member) -> None:
-        """Nothing can be told of a command before it is run."""
+        """A command cannot be checked before it is run."""
 
     async def stop(self, member: Member) -> None:
-        """The start is part of the command."""
+        """Runs the command, which also starts the node again."""
         self._run_before = await self._run_id(member)
         await run_command(self._command, member)
 
     async def start(self, member: Member) -> None:
-        """Returns when another process answers than before."""
+        """Returns once a new process answers."""
         with trio.move_on_after(READY_TIMEOUT_S):
             while await self._run_id(member) in ("", self._run_before):
                 await trio.sleep(local.READY_EVERY_S)
@@ -90,7 +90,7 @@ class OperatorRestarts:
         )
 
     async def _run_id(self, member: Member) -> str:
-        """Of the process that answers, if only to say that it loads; empty for none."""
+        """The run id of the process that answers, even if it is still loading; empty if none answers."""
         assert member.address is not None, "it answered"
         try:
             reply = await self._fleet.call(member.address, "INFO", "server")
@@ -112,7 +112,7 @@ def local_node(cluster: LocalCluster, member: Member) -> LocalNode:
 
 
 async def start_again(cluster: LocalCluster, ports: Sequence[int], fleet: Fleet) -> None:
-    """Starts those that do not run, and returns when they answer."""
+    """Starts the stopped nodes among `ports`, and returns once they answer."""
     fresh = local.load(cluster.directory) or cluster
     down = [node for node in fresh.nodes if node.port in ports and not node.running]
     fresh = local.launch(fresh, down)
@@ -125,8 +125,8 @@ async def start_again(cluster: LocalCluster, ports: Sequence[int], fleet: Fleet)
 
 
 async def run_command(command: str, member: Member) -> None:
-    """Runs it in a shell that finds the member in $NODE, $NODE_HOST, $NODE_PORT and $NODE_ID, and in the same
-    behind DRILL_. Raises CtlError unless it succeeds.
+    """Runs `command` in a shell, with the member in $NODE, $NODE_HOST, $NODE_PORT and $NODE_ID, and also in
+    $DRILL_NODE, $DRILL_HOST, $DRILL_PORT and $DRILL_NODE_ID. Raises CtlError if it fails.
     """
     assert member.address is not None, "it answered"
     host, port = member.address.host, str(member.address.port)

@@ -1,7 +1,7 @@
-"""Puts a backup into a cluster of any shape: all files at once, functions first, then the keys counted.
+"""Restores a backup into a cluster of any shape: all files at once, functions first, then a key count check.
 
-A restore that was stopped, by Ctrl-C, an error or a kill, is gone on with by restoring again with
---skip-existing (or --replace): a key is written whole or not at all, so nothing is half there.
+To continue a restore that was stopped by Ctrl-C, an error or a kill, run it again with --skip-existing (or
+--replace). Each key is written atomically, so none is left half-written.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ LOCK_KEYS = 1
 
 @dataclass(frozen=True, slots=True)
 class Into:
-    """The cluster that keys go into, and what becomes of those of the same name."""
+    """The target cluster, and what to do with keys that already exist in it."""
 
     seeds: tuple[Address, ...]
     credentials: Credentials
@@ -47,7 +47,7 @@ class Into:
 
 
 async def look_at(into: Into, manifest: Manifest) -> Restore:
-    """What a restore would do. Raises CtlError where it cannot."""
+    """Plans the restore. Raises CtlError if it is not possible."""
     async with Fleet(into.credentials) as fleet:
         snapshot = await gather(fleet, into.seeds)
         databases = await databases_of(fleet, snapshot, None)
@@ -59,7 +59,7 @@ async def look_at(into: Into, manifest: Manifest) -> Restore:
 async def restore(
     into: Into, directory: Path, manifest: Manifest, on_progress: Callable[[Transfer], None]
 ) -> Outcome:
-    """Raises CtlError; a hint says how to go on. `verify` has read the files before."""
+    """Raises CtlError with a hint on how to continue. `verify` must have checked the files first."""
     outcome = Outcome()
     async with target_of(into, "restore") as (routes, snapshot):
         databases = await databases_of(routes.fleet, snapshot, None)
@@ -92,7 +92,7 @@ async def restore(
 
 
 async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, one: int | None) -> Databases:
-    """Where keys go in this cluster. `one`: of that database of the source alone. Raises CtlError."""
+    """Maps source databases to this cluster's. `one` selects a single source database. Raises CtlError."""
     try:
         return Databases(one, await database_count(fleet, primary_addresses(snapshot)))
     except LinkError as error:
@@ -101,7 +101,7 @@ async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, one: int | None)
 
 @asynccontextmanager
 async def target_of(into: Into, verb: str) -> AsyncIterator[tuple[Routes, ClusterSnapshot]]:
-    """The cluster under ctl's lock."""
+    """Takes ctl's lock on the target cluster and yields its routes and snapshot."""
     async with Fleet(into.credentials) as fleet:
         first = await gather(fleet, into.seeds)
         async with locked(into.credentials, tuple(primary_addresses(first)), verb) as lock:
@@ -110,11 +110,11 @@ async def target_of(into: Into, verb: str) -> AsyncIterator[tuple[Routes, Cluste
 
 
 async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint: str) -> None:
-    """Runs `work`. Whatever stops it becomes a CtlError that says how far it got and how to go on."""
+    """Runs `work`. If it is stopped, raises a CtlError that says how far it got and how to continue."""
     try:
         await work()
     except trio.Cancelled:
-        written = count(outcome.restored, "key", "was")  # those on their way may have arrived too
+        written = count(outcome.restored, "key", "was")  # keys in flight may have arrived too
         raise StoppedByUserError(f"stopped: at least {written} written", hint) from None
     except CtlError as error:
         if outcome.restored:
@@ -151,9 +151,9 @@ def unreadable(path: Path | str, error: OSError) -> CtlError:
 
 
 async def verify_counts(into: Into, loader: Loader, meter: Meter) -> None:
-    """Whether a cluster that was empty has what was written. Raises CtlError where it has not.
+    """Checks that a formerly empty cluster has as many keys as were written. Raises CtlError if not.
 
-    Keys with a deadline may be gone by now, or not counted any more.
+    Keys with an expiry may be gone by now, or no longer counted.
     """
     outcome = loader.outcome
     snapshot = await gather(loader.routes.fleet, into.seeds)

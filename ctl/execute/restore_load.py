@@ -1,13 +1,13 @@
-"""Pours keys into a cluster: pipelined, to all primaries at once, in bounded memory.
+"""Loads keys into a cluster: pipelined, to all primaries at once, in bounded memory.
 
-By RESTORE, and plain strings by SET, which is quicker.
+Keys are written by RESTORE, and plain strings by SET, which is faster.
 
-Keys gather in a batch for each node; a full batch goes to that node's worker, and whoever fills batches waits
-while the worker has two. A reader of a file so runs at the pace of the slowest node it has keys for.
+Keys are batched per node. A full batch goes to that node's worker, and the producer waits while the worker
+has two queued. So a file is read at the pace of the slowest node that it has keys for.
 
-A key that is there already stops nobody: it is counted as a conflict, or as left alone, as was asked. Nor
-does one whose value the cluster does not take in any form (`ctl.execute.refit`): it is left out, and named
-with the reason. After a lost link, a key found there in a batch that was sent again is our own.
+An existing key does not stop the load: it is counted as a conflict or as skipped, as requested. Nor does a
+value that the cluster accepts in no format (`ctl.execute.refit`): its key is left out and reported with the
+reason. If a batch is sent again after a lost link, keys that already exist are taken to be our own.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 QUEUED_BATCHES = 2
 FOOTER_BYTES = 10
-"""Of a payload: the version and the checksum."""
+"""The size of a payload's version and checksum."""
 
 
 @dataclass(slots=True)
@@ -49,7 +49,7 @@ class Batch:
 
 
 class Loader:
-    """`add` keys from any number of tasks inside `async with`; when the block ends all are written."""
+    """Any number of tasks may `add` keys inside `run`; all are written when `run` returns."""
 
     def __init__(
         self,
@@ -83,8 +83,8 @@ class Loader:
             await queue.aclose()
 
     async def add(self, entries: Iterable[Entry], owned: bytes | None = None) -> None:
-        """Waits while too much is under way. A key goes into the database that its entry names; where `owned`
-        has a 0 for its slot it is left out.
+        """Queues the entries, and waits while too many are pending. Each key goes into the database that its
+        entry names. It is skipped if `owned` has a 0 for its slot.
         """
         now_ms = time.time() * 1000
         outcome = self.outcome
@@ -140,7 +140,7 @@ class Loader:
         return await self.routes.send(slots, commands, db=db)
 
     async def _send_anew(self, batch: Batch, answers: list[Answer], way: FieldExpiry) -> None:
-        """Those that could not be read, written in another way; their answers take the place of the first."""
+        """Resends the unreadable entries encoded in `way`; their new answers replace the old ones."""
         numbers = [number for number, answer in enumerate(answers) if is_unreadable(answer.reply)]
         old = [batch.entries[number] for number in numbers]
         new = await trio.to_thread.run_sync(lambda: [rewritten(entry, way) for entry in old])
@@ -152,7 +152,7 @@ class Loader:
                 self._refits.took(self.routes.owner(batch.slots[number]), entry, way)
 
     def _known(self, entry: Entry, reply: Reply, *, again: bool) -> bool:
-        """Whether the key counts as written all the same. Raises CtlError where no other would be taken."""
+        """Whether the key counts as written anyway. Raises CtlError if every other key would fail too."""
         if isinstance(reply, ReplyError) and reply.code != "BUSYKEY":
             if reply.code != "ERR" or "unknown command" in reply.text:
                 raise refused_key(entry.key, reply)
@@ -173,7 +173,7 @@ def _size_bytes(entry: Entry) -> int:
 
 
 def restore_command(entry: Entry, *, replace: bool) -> Command:
-    """The reply is OK; for a key that is there and not to be replaced it is BUSYKEY, or null from SET."""
+    """The command for `entry`. It replies OK; if the key exists and not `replace`, BUSYKEY (null for SET)."""
     if entry.string is not None:
         words: Command = ("SET", entry.key, entry.string)
         if not replace:
@@ -203,7 +203,7 @@ def refused_key(key: bytes, reply: ReplyError) -> CtlError:
 
 
 class Functions:
-    """Libraries of functions, each once to every primary."""
+    """Loads function libraries, each once, on every primary."""
 
     def __init__(self, routes: Routes, existing: Existing, outcome: Outcome) -> None:
         self._routes = routes
@@ -213,7 +213,7 @@ class Functions:
         self._lock = trio.Lock()
 
     async def load(self, library: Library) -> None:
-        """One that is there already is replaced or left, and noted unless it is the same. Raises CtlError."""
+        """An existing library is replaced, or else kept and reported if it differs. Raises CtlError."""
         async with self._lock:
             if library.record in self._known:
                 return
@@ -235,7 +235,7 @@ class Functions:
             await self._compare(library, there)
 
     async def _compare(self, library: Library, there: Mapping[Address, str]) -> None:
-        """Notes why the library was left out, unless the nodes that have it have the same."""
+        """Records why the library was skipped, unless the nodes that have it have identical code."""
         code = Reader(library.record, 1).read_string()
         found = _LIBRARY_NAME(code)
         name = found[1] if found else b""
@@ -253,7 +253,7 @@ class Functions:
 
 
 def libraries_in(dump: bytes) -> list[Library]:
-    """Of FUNCTION DUMP's reply."""
+    """The libraries in a reply to FUNCTION DUMP."""
     reader, libraries = Reader(dump), []
     while (start := reader.pos) < len(dump) - FOOTER_BYTES:
         reader.read_byte()
@@ -266,8 +266,8 @@ _LIBRARY_NAME = re.compile(rb"#!\S+[^\n]*?\sname=([^\s]+)").match
 
 
 class Reading:
-    """An RDB file that is read into a loader; `databases` says where its keys go. Without `keys` only its
-    functions are wanted.
+    """Reads an RDB file into a loader; `databases` says where its keys go. Without `keys`, only its functions
+    are loaded.
     """
 
     def __init__(
@@ -280,7 +280,7 @@ class Reading:
         self._keys = keys
 
     async def feed(self, pieces: AsyncIterator[bytes], owned: bytes | None = None) -> None:
-        """All pieces of the file. Raises RdbError where it is damaged or ends early, CtlError."""
+        """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
         async for piece in pieces:
             await self._take(list(self.cutter.feed(piece)), owned)
         await self._take(list(self.cutter.close()), owned)

@@ -1,11 +1,11 @@
-"""Commands to whichever node serves their slot, while the cluster goes on living.
+"""Routes commands to the node that serves their slot, while the cluster keeps changing.
 
-MOVED changes the map here and sends the command on; ASK goes once to the other node, with ASKING; TRYAGAIN,
-LOADING, CLUSTERDOWN and a lost link are tried again for as long as `patience_s` says, after a new look at the
-cluster (a replica may have taken over). Everything else is the caller's to judge.
+MOVED updates the local slot map and the command is resent. After ASK it goes once to the other node, with
+ASKING. TRYAGAIN, LOADING, CLUSTERDOWN and a lost link are retried for up to `patience_s`, after refreshing
+the map (a replica may have taken over). All other replies go to the caller.
 
-A command whose link was lost may have been carried out or not. It is sent again, so only commands that may be
-carried out twice belong here; the caller is told which were (`Answer.again`). For others there is `once`.
+A command whose link was lost may or may not have run. It is sent again, so it must be safe to run twice;
+`Answer.again` tells the caller which commands were. Use `once` for commands that are not safe to repeat.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Answer(NamedTuple):
 
 
 class Routes:
-    """`guard` is called before anything is sent, and raises when ctl may not change anything any more."""
+    """`guard` is called before anything is sent, and raises if ctl may no longer make changes."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class Routes:
 
     @property
     def primaries(self) -> tuple[Address, ...]:
-        """Those that own slots, as far as is known."""
+        """The nodes that own slots, as far as is known."""
         return tuple(sorted(set(self._owners)))
 
     def owner(self, slot: int) -> Address:
@@ -68,11 +68,10 @@ class Routes:
     async def send(
         self, slots: Sequence[int], commands: Sequence[Command], *, once: bool = False, db: int = 0
     ) -> list[Answer]:
-        """The answers in the order of `commands`, each for a key of the slot beside it, in database `db`.
+        """Sends `commands` to database `db` and returns the answers in order. `slots` has each one's slot.
 
-        Commands for one slot are carried out in their order unless the slot is being moved. Raises
-        UnreachableError when a node neither answers nor is replaced in time, and with `once` as soon as a
-        link is lost.
+        Commands for one slot run in order unless the slot is being moved. Raises UnreachableError if a node
+        neither answers nor is replaced in time, and with `once` as soon as a link is lost.
         """
         answers: dict[int, Answer] = {}
         again: set[int] = set()
@@ -110,7 +109,7 @@ class Routes:
         results: list[tuple[int, Answer | str]],
         db: int,
     ) -> None:
-        """Adds for each number its answer, or why it has to be sent again: nothing where only to another."""
+        """Adds each command's answer to `results`, or the reason to resend it (empty after MOVED)."""
         self._guard()
         try:
             some = [commands[number] for number in numbers]
@@ -131,7 +130,7 @@ class Routes:
     async def _judge(
         self, slot: int, node: Address, command: Command, error: ReplyError, db: int
     ) -> Answer | str:
-        """The answer, or why it has to be sent again, or nothing where it was sent to the wrong node."""
+        """The answer, or the reason to resend the command (empty after MOVED)."""
         if error.code == "MOVED":
             self._owners[slot] = told(error.text, node)
             return ""
@@ -151,7 +150,7 @@ class Routes:
             with trio.move_on_after(self._patience_s):
                 self._learn(await gather(self.fleet, self._seeds))
         except UnreachableError:
-            return  # nobody answers now; `send` says so when its patience is over
+            return  # no node answers now; `send` reports that after `patience_s`
 
     def _learn(self, snapshot: ClusterSnapshot) -> None:
         for member in snapshot.primaries:

@@ -1,13 +1,12 @@
-"""Restores a backup as a test: into nodes that live for it, on this machine, and are known to nobody else.
+"""Tests a backup by restoring it into temporary, isolated nodes on this machine.
 
-For each shard, one after the other, there are two. One loads the file as any server loads its own when it
-starts; into the other one goes what `ctl cluster restore` sends. Both then have to have each key of the file
-alike: short strings themselves, all else by DEBUG DIGEST-VALUE. `restore` has counted the keys before.
+Shards are tested one at a time, with two nodes each. One node loads the file at start-up, as any server does.
+The other receives what `ctl cluster restore` sends. Every key of the file must then be equal on both: short
+strings are compared directly, all else by DEBUG DIGEST-VALUE. `restore` has already checked the key count.
 
-    $TMPDIR/shoal-trial-…/    gone at the end, with the nodes; the next trial removes what a killed one left
+    $TMPDIR/shoal-trial-…/    removed at the end with the nodes, or by the next trial if ctl was killed
 
-The nodes hold the data of somebody's production: the folder is private, and they have a password of their
-own.
+The nodes hold production data, so the folder is private and they have their own password.
 """
 
 from __future__ import annotations
@@ -46,20 +45,20 @@ from node.resp.client import LinkError, Reply, ReplyError
 HOST = "127.0.0.1"
 PREFIX = "shoal-trial-"
 PORTS = Use(20_000, "--base-port", has_bus=True)
-"""Away from where nodes usually are: theirs may be about to start."""
+"""Away from the usual node ports, since other nodes may be about to start there."""
 START_TIMEOUT_S = 60.0
 ANSWER_TIMEOUT_S = 600.0
 SETTLE_S = 5.0
-"""Fields of a hash may run out on one node a moment before the other."""
+"""Hash fields may expire on one node a moment earlier than on the other."""
 BATCH_KEYS = 500
 STRING_BYTES = 1 << 14
 KEY_BYTES = 60
-"""What a key takes in memory beyond its size in the file, by a rough guess."""
+"""A rough guess of the memory that a key takes beyond its size in the file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """`loaded` has read the file by itself, `restored` is the one that keys are restored into."""
+    """`loaded` is the node that loaded the file itself; `restored` is the target of the restore."""
 
     loaded: Address
     restored: Address
@@ -69,8 +68,8 @@ class Pair:
 async def try_restore(
     directory: Path, manifest: Manifest, server: tuple[str, ...], on_progress: Callable[[Transfer], None]
 ) -> int:
-    """Returns how many keys were compared. Raises BackupError where the backup is at fault, and another
-    CtlError where it could not be tried here.
+    """Returns the number of keys compared. Raises BackupError if the backup is at fault, or another CtlError
+    if the test cannot run here.
     """
     _refuse_without_memory(manifest)
     compared = 0
@@ -87,7 +86,7 @@ async def try_restore(
 async def _restore(
     pair: Pair, directory: Path, part: Manifest, on_progress: Callable[[Transfer], None]
 ) -> None:
-    """As `ctl cluster restore` does it. Raises BackupError unless all of it is there."""
+    """Restores as `ctl cluster restore` does. Raises BackupError unless everything was restored."""
     [shard] = part.shards
     into = Into((pair.restored,), pair.credentials, "refuse")
     try:
@@ -110,7 +109,7 @@ def _titled(on_progress: Callable[[Transfer], None], title: str) -> Callable[[Tr
 
 
 def _refuse_without_memory(manifest: Manifest) -> None:
-    """Raises CtlError: a machine that runs out of memory may kill a node that others depend on."""
+    """Raises CtlError if memory is short: running out could kill a node that others depend on."""
     needed = 2 * max((each.size_bytes + KEY_BYTES * each.keys for each in manifest.shards), default=0)
     free = free_bytes()
     if free is not None and needed > free:
@@ -140,7 +139,7 @@ async def _home() -> AsyncIterator[Path]:
 
 
 async def _sweep() -> None:
-    """Ends what trials have left whose ctl was killed."""
+    """Cleans up after trials whose ctl was killed."""
     for home in Path(tempfile.gettempdir()).glob(f"{PREFIX}*"):
         try:
             lock = os.open(home, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
@@ -224,7 +223,7 @@ def _bytes(reply: Reply) -> bytes:
 
 
 async def _compare(path: Path, shard: Shard, pair: Pair, meter: Meter) -> int:
-    """How many keys of the shard both nodes have alike. Raises BackupError for one that they have not."""
+    """Compares the shard's keys on both nodes and returns their count. Raises BackupError if one differs."""
     owned, compared = slot_table(shard.slot_set), 0
     cutter = Cutter(payloads=True)
     async with Fleet(pair.credentials) as fleet, aclosing(pieces_of(path, meter)) as pieces:
@@ -256,7 +255,7 @@ async def _compare_batch(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> 
 
 
 async def _different(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> list[Entry]:
-    """Those that the two nodes do not have alike, unless their time is over."""
+    """The entries that differ between the two nodes, except expired ones."""
     different: list[Entry] = []
     for db in {entry.db for entry in entries}:
         asked = [entry for entry in entries if entry.db == db]
@@ -284,7 +283,7 @@ async def _unlike(
 
 
 def _is_short_string(entry: Entry) -> bool:
-    """Such a value is compared itself, which takes a fifth of the time."""
+    """Short strings are compared directly, which takes a fifth of the time of a digest."""
     return entry.string is not None and len(entry.string) <= STRING_BYTES and entry.expire_at_ms is None
 
 

@@ -1,7 +1,7 @@
-"""A rolling restart: one node after the other, replicas first, each primary after its replica took over.
+"""A rolling restart: one node at a time, replicas first, each primary after its replica has taken over.
 
-It is not a fault but what every operator does on a day of upgrades, and so it is to be done without a client
-noticing. Before the next node is touched, the last must follow again and all nodes must agree.
+This is routine work during upgrades, not a fault, so clients must not notice it. Before the next node is
+touched, the previous one must be replicating again and all nodes must agree.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ LOOK_EVERY_S = 0.05
 
 
 class Rolling:
-    """Restarts `members`, in this order, of a cluster whose nodes are at `everybody`.
+    """Restarts `members` in order. `everybody` has the addresses of all nodes of the cluster.
 
-    `on_step` is told of each step when it begins, with the name of the node. `refused_ms` is the longest time
-    that a fail-over kept writes waiting. A drill takes it for a Fault whose injection is the whole restart.
+    `on_step` is called with the node's name as each step starts. `refused_ms` is the longest time that a
+    fail-over kept writes waiting. A drill uses this class as a `Fault` whose injection is the whole restart.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class Rolling:
             self._restarter.check(member)
 
     async def inject(self) -> None:
-        """Restarts all, or stops between two of them when the user wants to."""
+        """Restarts all members; stops between two of them if the user interrupts."""
         for member in self._members:
             if self._interrupted.is_set():
                 return
@@ -69,7 +69,7 @@ class Rolling:
             self.done.append(member)
 
     async def heal(self) -> None:
-        """Starts what was stopped and not started."""
+        """Starts the node that was left stopped, if any."""
         if self._down is not None:
             await self._start(self._down)
 
@@ -97,8 +97,8 @@ class Rolling:
 async def hand_over(
     fleet: Fleet, snapshot: ClusterSnapshot, node: str, on_step: Callable[[str], None], timeout_s: float
 ) -> int | None:
-    """A primary gives its slots to its replica, where it has both. Returns for how many milliseconds writes
-    had to wait, None for nothing done. Raises CtlError.
+    """Fails a primary over to its replica, if it has slots and a replica. Returns how many milliseconds
+    writes had to wait, or None if nothing was done. Raises CtlError.
     """
     now = snapshot.member(node)
     if now is None or not now.is_primary or not now.line.slots or not snapshot.replicas_of(node):
@@ -113,7 +113,7 @@ async def hand_over(
     observers = [view.address for view in snapshot.views]
 
     def progress(step: str) -> None:
-        if step.startswith(UNDONE):  # which takes long
+        if step.startswith(UNDONE):  # reported because the retry takes long
             on_step(step)
 
     report = await run_failover(failover, fleet, observers, progress, timeout_s=timeout_s)
@@ -121,8 +121,8 @@ async def hand_over(
 
 
 async def until_well(fleet: Fleet, seeds: list[Address], count: int, timeout_s: float) -> None:
-    """Returns when `count` nodes answer, none is considered failed, all agree on the owners of all slots, and
-    every replica follows. Raises CtlError saying what is missing when the time is over.
+    """Returns once `count` nodes answer, none is considered failed, all agree on the slot owners, and every
+    replica's link is up. On a timeout, raises a CtlError that says what is missing.
     """
     missing = "no node answers"
     with trio.move_on_after(timeout_s):
@@ -138,7 +138,7 @@ async def until_well(fleet: Fleet, seeds: list[Address], count: int, timeout_s: 
 
 
 def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
-    """The first thing that is missing; empty for nothing."""
+    """The first reason why the cluster is not healthy; empty if it is."""
     if len(snapshot.views) < nodes:
         if silent := [member.name for member in snapshot.members if not member.reachable]:
             return f"{listed(silent, 'does')} not answer"
@@ -159,7 +159,7 @@ def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
 
 
 def lacking(snapshot: ClusterSnapshot, node: str) -> str:
-    """Whether the node misses writes though its link is up, for it did not know a command or refused one."""
+    """A message if the node lacks writes despite its link: it did not know a command, or refused one."""
     member = snapshot.member(node)
     if member is None or member.view is None or member.view.info.get("unexpected_error_replies", "0") == "0":
         return ""

@@ -1,4 +1,4 @@
-"""Carries a Plan out. Steps of a stage run at the same time, those for one node in their order."""
+"""Runs a `Plan`. The steps of a stage run concurrently, but steps for the same node run in order."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LOOK_EVERY_S = 0.05
 
 
 class PlanStoppedError(CtlError):
-    """The plan was not finished; `stage` is the title of the one that was running."""
+    """The plan was not finished; `stage` is the title of the stage that was running."""
 
     def __init__(self, stage: str, text: str, hint: str = "", *, status: int = 1) -> None:
         super().__init__(text, hint, status=status)
@@ -31,10 +31,10 @@ class PlanStoppedError(CtlError):
 
 
 async def run(plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float) -> None:
-    """Runs the stages in order and tells `on_event` of each.
+    """Runs the stages in order and reports each to `on_event`.
 
-    Raises PlanStoppedError when a node refuses a command, does not answer, or `timeout_s` for the whole has
-    passed.
+    Raises PlanStoppedError if a node refuses a command or does not answer, or if the whole plan takes longer
+    than `timeout_s`.
     """
     missing = ""
 
@@ -83,7 +83,7 @@ async def _send(step: Send, fleet: Fleet, on_wait: OnWait) -> None:
                 await fleet.call(step.node, *step.command)
                 return
             except ReplyError as error:
-                # A node that loads (a new replica does, more than once) takes the command after that.
+                # A loading node accepts the command later. A new replica loads more than once.
                 if not error.text.startswith(("LOADING", step.retry_on or "LOADING")):
                     raise refused(step.node, " ".join(map(str, step.command)), error) from error
                 on_wait(Waiting(f"{step.node} says {error.text}"))

@@ -1,4 +1,4 @@
-"""What nodes have set: CONFIG GET of all of them."""
+"""Reads the settings of all nodes with CONFIG GET."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ CONFIG = ("CONFIG",)
 async def current_settings(
     fleet: Fleet, snapshot: ClusterSnapshot, names: Sequence[str]
 ) -> dict[str, dict[str, str]]:
-    """These directives by node id; one that a node does not know is not there. Raises CtlError."""
+    """These directives' values, by node id; those that a node does not know are omitted. Raises CtlError."""
     return await settings_of(fleet, snapshot.views, names, CONFIG)
 
 
 async def settings_of(
     fleet: Fleet, views: Iterable[NodeView], names: Sequence[str], command: Sequence[str]
 ) -> dict[str, dict[str, str]]:
-    """As `current_settings`, of these nodes. `command` is what stands before GET."""
+    """Like `current_settings`, for these nodes. `command` is the command that precedes GET."""
     ids = {view.address: view.myself.node_id for view in views}
     current: dict[str, dict[str, str]] = {node: {} for node in ids.values()}
     for name in names:
@@ -40,7 +40,7 @@ async def settings_of(
 
 
 async def node_timeout(fleet: Fleet, nodes: Sequence[Address]) -> int:
-    """In milliseconds, of the first node that tells it; Redis's default where CONFIG is not allowed."""
+    """The node time-out in milliseconds, from the first node that reports it; otherwise Redis's default."""
     for node in nodes:
         try:
             reply = await fleet.call(node, "CONFIG", "GET", "cluster-node-timeout")

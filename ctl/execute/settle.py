@@ -1,18 +1,18 @@
-"""Carries out repairs. The largest: slots get their owner, everybody else's keys of them, and are closed.
+"""Carries out repairs. The main one gives slots an owner, moves all their keys there, and closes them.
 
-That is decided by what the nodes say now, in this order:
+It works from the nodes' current state, in this order:
 
     1  slots that another node owns are moved forward (`slot_move.Mover`), once their colliding keys are
-       dealt with;
-    2  slots that nobody owns are claimed by the owner-to-be, with a new epoch so that all believe it;
-    3  other primaries' keys are sent to the owner. Such a node imports the slot for as long as that takes:
-       MIGRATE and reads of a foreign slot are refused otherwise. Clients are not affected, since nobody
-       sends them there;
-    4  the slot is made stable wherever it is open, and all nodes have to agree.
+       resolved;
+    2  unowned slots are claimed by the new owner, with a new config epoch so that all nodes accept it;
+    3  keys on other primaries are sent to the owner. Such a node imports the slot meanwhile, because it
+       would otherwise refuse MIGRATE and reads in a foreign slot. Clients are not affected, since nothing
+       redirects them there;
+    4  the slot is made stable wherever it is open, and all nodes must agree.
 
-A key that is on both sides: the same value twice is sent with REPLACE, which leaves one. With two values
-`keep` decides, else the key stays on both sides. MIGRATE without REPLACE refuses a
-key that is there already, so one that appears meanwhile is never overwritten.
+If a key is on both sides with the same value, it is sent with REPLACE, which leaves one copy. If the values
+differ, `keep` decides; without a decision the key stays on both sides. MIGRATE without REPLACE refuses an
+existing key, so a key that appears meanwhile is never overwritten.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ ADD_AT_ONCE = 1000
 
 
 Place = tuple[int, bytes]
-"""A key, behind the number of its database."""
+"""A database number and a key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class Answering:
 
 
 async def mend(site: Site, step: Settle | Bump | Introduce) -> None:
-    """Raises CtlError, UnreachableError; doing it again finishes what was begun."""
+    """Raises CtlError, UnreachableError. Running it again finishes an interrupted repair."""
     mender = Mender(site)
     try:
         match step:
@@ -98,7 +98,7 @@ class Mender:
         await agreed(self._fleet, addresses(snapshot), owners, self._site.say)
 
     async def introduce(self, step: Introduce) -> None:
-        """Returns when the node knows the other for what it is."""
+        """Introduces the two nodes, and returns once the node has a link to the other."""
         snapshot = await self._site.look()
         node, other = self._answering(snapshot, step.node), self._answering(snapshot, step.other)
         self._site.guard()
@@ -152,7 +152,7 @@ class Mender:
         for group in groups(slots):
             ready = []
             for slot in group:
-                # Its copy can be read, and replaced, only while the target imports the slot.
+                # The target's copy can be read and replaced only while it imports the slot.
                 await self._setslot(route.target, slot, "IMPORTING", source.node_id)
                 if await self._reconcile(route, slot, keep):
                     waiting |= SlotSet([slot])
@@ -163,7 +163,7 @@ class Mender:
         return waiting
 
     async def _claim(self, owner: Member, slots: SlotSet) -> None:
-        """ADDSLOTS where the owner knows of no other, else SETSLOT; then an epoch that all believe."""
+        """Claims `slots` by ADDSLOTS, or SETSLOT if the owner knows another owner; then bumps its epoch."""
         if not slots:
             return
         assert owner.view is not None
@@ -182,7 +182,7 @@ class Mender:
     async def _sweep(
         self, snapshot: ClusterSnapshot, holder: Member, owner: Member, slots: SlotSet, keep: Keep
     ) -> SlotSet:
-        """The holder's keys of `slots` to their owner. Returns those of which it has to keep some."""
+        """Moves the holder's keys in `slots` to the owner. Returns the open slots in which keys must stay."""
         assert holder.view is not None
         assert owner.view is not None
         address = holder.view.address
@@ -205,7 +205,7 @@ class Mender:
         return waiting
 
     async def _reconcile(self, route: Route, slot: int, keep: Keep) -> list[Place]:
-        """Makes one copy of every key of `slot` that is on both sides; returns those that it may not."""
+        """Reduces each key of `slot` that is on both sides to one copy; returns the undecided keys."""
         ours = await self._keys(route.source, slot)
         both = sorted(ours & await self._keys(route.target, slot)) if ours else []
         left = []
@@ -245,7 +245,7 @@ class Mender:
         return found
 
     async def _send_all(self, route: Route, slot: int, but: set[Place]) -> None:
-        """All keys of `slot` but some, which stay."""
+        """Migrates all keys of `slot` except those in `but`."""
         for db in await filled_databases(self._fleet, route.source):
             while True:
                 listed = await keys_of(self._fleet, route.source, slot, KEYS_AT_ONCE + len(but), db=db)

@@ -1,4 +1,4 @@
-"""Commands of the user's own, run in a shell that has some time for them."""
+"""Runs user-supplied commands in a shell, with a time limit."""
 
 from __future__ import annotations
 
@@ -18,10 +18,11 @@ END_S = 2.0
 async def run_shell(
     command: str, variables: Mapping[str, str], what: str, *, timeout_s: float, asks: bool = False
 ) -> None:
-    """`what` begins the error, which ends in the last line that the command has printed. Raises CtlError
-    unless it succeeds in time.
+    """Raises CtlError unless the command succeeds in time. The error starts with `what` and ends with the
+    command's last line of output.
 
-    What it has started ends with it, unless it `asks`: then it shares ctl's terminal, for a password.
+    If the command is stopped, so are its children. With `asks` they are not: it then shares ctl's terminal,
+    to prompt for a password.
     """
     with trio.move_on_after(timeout_s):
         done = await trio.run_process(

@@ -1,7 +1,7 @@
-"""Where a change is carried out: the cluster as it is now, and all that a step needs to work on it.
+"""The context in which a change runs: the live cluster, and everything that a step needs to work on it.
 
-Plans name nodes by id. Since a plan was made a primary may have failed over: what was meant for it is then
-for the one of its shard that has taken its place, as the plan's roster knows who was in that shard.
+Plans name nodes by id, and a primary may have failed over since the plan was made. Its steps then apply to
+its successor, which is found through the shard members listed in the plan's roster.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from ctl.snapshot import Address, ClusterSnapshot, Member
 
 @dataclass
 class Site:
-    """`guard` raises when ctl may not change anything any more, `say` tells the operator what is waited for,
-    and `note` what is to stay on the screen. `local` follows processes made and ended. `regain` takes the
-    lock again when the node that keeps it was restarted. `refused_ms` is the longest time that a fail-over
-    kept writes waiting, and `former` has what nodes ran before they were restarted, by id. `tell` is for what
-    may be waited for long, `secrets` are passwords that ctl was given, and `noted` is what was noted once.
-    `marks` has the number of a connection to each node, made when that had just got a new password.
+    """`guard` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting for,
+    `tell` does so for waits that may be long, and `note` shows text that stays on the screen; `noted` has the
+    notes already shown. `local` is updated as processes start and stop. `regain` takes the lock again after
+    the node that holds it was restarted. `refused_ms` is the longest time that a fail-over kept writes
+    waiting. `former` maps node ids to the server that they ran before their restart. `secrets` are passwords
+    that ctl was given. `marks` has a client id for each node, taken just after it got a new password.
     """
 
     deployment: Deployment
@@ -54,7 +54,7 @@ class Site:
 
     @property
     def fleet(self) -> Fleet:
-        """To the nodes that hold data."""
+        """The connections to the nodes that hold data."""
         return self.deployment.fleet
 
     @property
@@ -62,25 +62,25 @@ class Site:
         return self.fleet.credentials
 
     async def look(self, *, patience_s: float | None = None) -> ClusterSnapshot:
-        """All now. Raises UnreachableError."""
+        """A current snapshot of all nodes. Raises UnreachableError."""
         return await self.deployment.look(self.seeds, patience_s=patience_s)
 
     async def hold(self) -> None:
-        """Takes the lock again, however long that lasts."""
+        """Takes the lock again, waiting as long as needed."""
         if self.lock is not None:
             await self.lock.retake(self.say)
 
     @asynccontextmanager
     async def lent(self) -> AsyncIterator[None]:
-        """Others may change the cluster meanwhile; at the end their changes are waited for."""
+        """Releases the lock for the block, and afterwards waits for any other ctl's change to finish."""
         if self.lock is not None:
             await self.lock.lend()
         yield
         await self.hold()
 
     async def log_in(self, user: str, password: str, among: Collection[str]) -> None:
-        """ctl itself, where it is this user: with `password` from now on, with the one until now where that
-        is not known yet. `among` is NODES, SENTINELS or both.
+        """If ctl logs in as `user`, switches it to `password`, with the previous one as a fallback for nodes
+        that lack the new one. `among` is NODES, SENTINELS or both.
         """
         for kind, fleet in self.deployment.fleets.items():
             own = fleet.credentials
@@ -93,7 +93,7 @@ class Site:
                 self.local = local_growth.with_password(self.local, password, kind)
 
     def primary(self, snapshot: ClusterSnapshot, node: str) -> Member:
-        """The primary that `node` was, or the one that took its place. Raises UnreachableError for none."""
+        """`node` if it is a healthy primary, or else its successor. Raises UnreachableError if neither is."""
         member = snapshot.member(node)
         if member is not None and member.is_primary and member.healthy:
             return member
@@ -109,7 +109,7 @@ class Site:
 
 
 def addresses(snapshot: ClusterSnapshot) -> list[Address]:
-    """Of all nodes that answer."""
+    """The addresses of all reachable nodes."""
     return [view.address for view in snapshot.views]
 
 

@@ -1,25 +1,24 @@
-"""Moves slots with their keys from one primary to another, while clients go on.
+"""Moves slots with their keys from one primary to another, while clients keep working.
 
 A few slots at a time (a group) go through four states, in the order that Redis's documentation demands:
 
-    open     target: IMPORTING, then source: MIGRATING. From here on the source answers for keys that it
-             still has, and sends clients with ASK to the target for all others.
-    carry    keys are listed, measured, and sent by MIGRATE in batches, until the source has none left. A
-             slot that is open and not listed any more stays empty: the source makes no new keys in it.
-    close    NODE at the target first (it takes a new epoch and tells everybody), then, as soon as they have
-             heard, at the source, and at those other primaries that have not heard in a second. The other
-             order could leave a slot that nobody serves.
-    agree    every node has heard; see `agreed`.
+    open     target: IMPORTING, then source: MIGRATING. From here on the source serves the keys that it
+             still has, and redirects clients with ASK to the target for all others.
+    carry    keys are listed, measured, and sent by MIGRATE in batches, until the source has none left. An
+             open slot stays empty once it is empty: the source creates no new keys in it.
+    close    NODE at the target first (it takes a new config epoch and broadcasts it). Then at the source,
+             once the other primaries have heard, and at those that have not heard within a second. The
+             opposite order could leave a slot that no node serves.
+    agree    every node knows the new owner; see `agreed`.
 
-All is idempotent and is decided by what the two nodes say themselves, so that a group that was interrupted
-anywhere is finished by moving it again: `Mover.move` is also how an open slot is completed. A key that is
-on both sides: see `_collided`.
+Every step is idempotent and based on what the two nodes report, so moving an interrupted group again finishes
+it: `Mover.move` is also how an open slot is completed. For a key that is on both sides, see `_collided`.
 
-Groups make it quick. One after another, a slot costs some ten round trips and the source writes its
-nodes.conf for each; here the same commands for all slots of a group are sent in one pipeline. A redis-server
-does nothing else while it migrates, so its keys are measured first and sent in batches of bounded size. A
-Shoal node sends big values in slices, and MIGRATE keeps only its own connection waiting: there keys need no
-measuring, and batches travel on several connections side by side.
+Groups make it fast. Moved singly, each slot costs about ten round trips and a write of the source's
+nodes.conf; here the same command for all slots of a group goes in one pipeline. A redis-server blocks while
+it migrates, so its keys are measured first and sent in batches of bounded size. A Shoal node sends big values
+in slices, and MIGRATE blocks only its own connection, so its keys need no measuring and batches travel on
+several connections at once.
 
 Source: SETSLOT, MIGRATE, GETKEYSINSLOT; the cluster specification, "Live reconfiguration".
 """
@@ -57,7 +56,7 @@ AGREE_EVERY_S = 0.02
 AGREE_TIMEOUT_S = 30.0
 HEARD_EVERY_S = 0.005
 HEARD_TIMEOUT_S = 1.0
-# A primary that has given its last slot away becomes a replica of whoever took it, and hears the rest there.
+# A primary that gives away its last slot becomes a replica of the new owner, and learns the rest from it.
 NO_PRIMARY = "SETSLOT only with masters"
 SETSLOT_TRIES = 3
 SETSLOT_LANES = 16
@@ -80,9 +79,9 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """What has just happened: so many keys and bytes arrived, so many slots changed hands.
+    """A progress report: the keys and bytes that have just arrived, and the slots that have changed owner.
 
-    `pause_ms` is how long clients had to wait at an atomic hand-over, where the node tells.
+    `pause_ms` is how long clients had to wait during an atomic hand-over, if the node reports it.
     """
 
     slots: int = 0
@@ -93,8 +92,8 @@ class Moved:
 
 @dataclass(slots=True)
 class Batch:
-    """Keys of one slot and database for one MIGRATE; `size_bytes` is an estimate, or 0, where nodes do not
-    measure.
+    """Keys of one slot and database for one MIGRATE. If the keys were not measured, `size_bytes` is an
+    estimate or 0.
     """
 
     db: int
@@ -108,7 +107,7 @@ Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
 
 
 class BothSidesError(CtlError):
-    """A key is at source and target with different values, and it is not known why."""
+    """A key exists on both source and target with different values, for an unknown reason."""
 
     def __init__(self, route: Route, slot: int, key: bytes, db: int) -> None:
         super().__init__(
@@ -121,12 +120,12 @@ class BothSidesError(CtlError):
 
 
 def of_database(db: int) -> str:
-    """Behind a key's name or slot; nothing of the first, which most clusters have alone."""
+    """A suffix for a key or slot in a message; empty for database 0, the only one in most clusters."""
     return f" of database {db}" if db else ""
 
 
 def route_between(snapshot: ClusterSnapshot, source_id: str, target_id: str) -> Route:
-    """The route between two members that answer. Raises UnreachableError where one does not."""
+    """The route between two members. Raises UnreachableError if either does not answer."""
     source, target = snapshot.member(source_id), snapshot.member(target_id)
     for node_id, member in ((source_id, source), (target_id, target)):
         if member is None:
@@ -144,7 +143,7 @@ def route_between(snapshot: ClusterSnapshot, source_id: str, target_id: str) -> 
 
 
 def groups(slots: Iterable[int], size: int = GROUP_SLOTS) -> Iterator[list[int]]:
-    """Ascending runs of at most `size` slots."""
+    """Ascending groups of at most `size` slots."""
     ordered = sorted(slots)
     for start in range(0, len(ordered), size):
         yield ordered[start : start + size]
@@ -153,8 +152,8 @@ def groups(slots: Iterable[int], size: int = GROUP_SLOTS) -> Iterator[list[int]]
 class Mover:
     """Moves groups of slots. One `Mover` may move along several routes at the same time.
 
-    `others` are the addresses of all primaries that are to be told; `on_moved` hears of progress; `guard` is
-    called before every change and raises when ctl may not go on (its lock is lost).
+    `primaries` are all primaries that must learn the new owner. `on_moved` receives progress reports. `guard`
+    is called before every change and raises if ctl must stop (its lock is lost).
     """
 
     def __init__(
@@ -173,18 +172,18 @@ class Mover:
         self._guard = guard
         self._closing = trio.Lock()
         self._measures: dict[Address, bool] = {}
-        self._in_slices: set[Address] = set()  # sources that MIGRATE keeps from nothing
+        self._in_slices: set[Address] = set()  # sources that MIGRATE does not block
         self._tells_replicas: set[Address] = set()  # nodes on which SETSLOT may wait for replicas
         self._waits_if_asked: set[Address] = set()  # those on which it does so only with a TIMEOUT
 
     async def move(
         self, route: Route, slots: Sequence[int], *, resumed: bool = False, key_bytes: float = 0
     ) -> None:
-        """Moves `slots` (some tens) wholly. `resumed`: an earlier move of them by ctl was cut off.
+        """Moves `slots` (a few dozen) completely. `resumed`: an earlier move of them by ctl was interrupted.
 
-        `key_bytes` is what a key is taken for where keys are not measured. Slots that the target owns already
-        are only told to the others. Raises CtlError, BothSidesError or UnreachableError; what was begun then
-        stays open, and moving it again finishes it.
+        `key_bytes` is the assumed size of keys that are not measured. Slots that the target already owns are
+        only announced to the other nodes. Raises CtlError, BothSidesError or UnreachableError; the slots in
+        progress then stay open, and moving them again finishes them.
         """
         try:
             ours, done = await self._sort(route, slots)
@@ -200,7 +199,7 @@ class Mover:
         self._on_moved(Moved(slots=len(slots)))
 
     async def _sort(self, route: Route, slots: Sequence[int]) -> tuple[list[int], list[int]]:
-        """Those still of the source, and those already of the target, in their own words."""
+        """The slots that the source still owns and those that the target already owns, by their own views."""
         source, target = await self._acquainted(route)
         if source.info.get("server_name") == "shoal":
             self._in_slices.add(route.source)
@@ -221,10 +220,10 @@ class Mover:
         return ours, done
 
     async def _acquainted(self, route: Route) -> tuple[NodeView, NodeView]:
-        """The views of source and target, as soon as the target knows the source's configuration epoch.
+        """The views of source and target, as soon as the target knows the source's config epoch.
 
-        The epoch under which it takes the slots must be greater: if both had the same, the collision might be
-        settled in favour of the source's older claim, and then neither thinks that the slots are its own.
+        The target must take the slots under a greater epoch. With equal epochs, the collision might be
+        resolved in favour of the source's older claim, and then neither node would think it owns the slots.
         """
         with trio.move_on_after(AGREE_TIMEOUT_S):
             while True:
@@ -244,7 +243,7 @@ class Mover:
         await self._setslot(route.source, [(slot, "MIGRATING", route.target_id) for slot in slots])
 
     async def _carry(self, route: Route, slots: Sequence[int], *, resumed: bool, key_bytes: float) -> None:
-        """Until the source has no key of `slots`."""
+        """Migrates keys until the source has none in `slots`."""
         left = list(slots)
         fruitless = 0
         own_copies = resumed
@@ -253,11 +252,11 @@ class Mover:
             left = sorted({slot for _, slot in listed})
             if not left:
                 return
-            for db in {db for db, _ in listed}:  # a client may have begun with another meanwhile
+            for db in {db for db, _ in listed}:  # a client may have started to use another database
                 await require_database(self._fleet, route.source, route.target, db)
             batches = await self._batches(route.source, listed, key_bytes)
             errors, moved = await self._send(route, batches, own_copies)
-            # A MIGRATE that was cut off may have left copies, older than what the source has.
+            # An interrupted MIGRATE may have left copies on the target that are older than the source's.
             own_copies = own_copies or any(error.code == "IOERR" for error in errors)
             fruitless = 0 if moved else fruitless + 1
             if errors and fruitless > FRUITLESS_MAX:
@@ -302,7 +301,7 @@ class Mover:
         return batches
 
     async def _sizes(self, source: Address, keys: Sequence[bytes], db: int) -> dict[bytes, int]:
-        """Bytes by key, from MEMORY USAGE; empty where the node does not know that."""
+        """Sizes in bytes by key, from MEMORY USAGE; empty if the node lacks that command."""
         sizes: dict[bytes, int] = {}
         for start in range(0, len(keys), PIPELINE_KEYS):
             if not self._measures.get(source, True):
@@ -317,7 +316,7 @@ class Mover:
     async def _send(
         self, route: Route, batches: Sequence[Batch], own_copies: bool
     ) -> tuple[list[ReplyError], int]:
-        """Sends all batches; returns the errors that may pass, and how many keys went."""
+        """Sends all batches; returns the transient errors and the number of keys moved."""
         errors: list[ReplyError] = []
         failures: list[CtlError | LinkError] = []
         count = 0
@@ -332,7 +331,7 @@ class Mover:
                     if failures:
                         return
             except (CtlError, LinkError) as failure:
-                failures.append(failure)  # the other lanes end what they have sent
+                failures.append(failure)  # the other lanes finish their current pipelines
 
         lanes = LANES if route.source in self._in_slices else 1
         shares = [batches[lane::lanes] for lane in range(lanes)]
@@ -369,11 +368,11 @@ class Mover:
         return ("MIGRATE", *where, *options, *self._auth, "KEYS", *batch.keys)
 
     async def _collided(self, route: Route, batch: Batch, *, own_copies: bool) -> None:
-        """The target has some of these keys already.
+        """Handles a batch of which the target already has some keys.
 
-        As long as the source has a key it is the one that serves it, so a copy on the other side is what a
-        MIGRATE left that was cut off after the target stored it. It is replaced when that is known
-        (`own_copies`), or when both are the same; else somebody has to look.
+        The source serves a key for as long as it has it. So a copy on the target should be the leftover of a
+        MIGRATE that was interrupted after the target stored it. The copy is replaced if that is known
+        (`own_copies`) or both values are equal; otherwise the operator has to decide.
         """
         if not own_copies:
             for key in batch.keys:
@@ -392,24 +391,24 @@ class Mover:
 
     async def _differs(self, route: Route, key: bytes, db: int) -> bool:
         here = await self._fleet.call(route.source, "DUMP", key, db=db)
-        # ASKING holds for the next command of the connection only.
+        # ASKING applies only to the connection's next command.
         _, there = await self._fleet.pipeline(route.target, [("ASKING",), ("DUMP", key)], db=db)
         if isinstance(there, ReplyError):
             raise refused(route.target, "DUMP", there)
         return there is not None and here is not None and here != there
 
     async def _close(self, route: Route, slots: Sequence[int]) -> None:
-        """Target, source, others. Not on two routes at once: two targets would take the same new epoch."""
+        """SETSLOT NODE on target, source, others. One route at a time, or two targets take the same epoch."""
         wanted: list[Command] = [(slot, "NODE", route.target_id) for slot in slots]
         async with self._closing:
-            # The source is about to forget who has the slots: not before the target's successor knows.
+            # The source is about to drop its claim, so the target's successor must know the new owner first.
             await self._setslot(route.target, wanted, kept=True)
             others = [node for node in self._primaries if node != route.target]
             deaf: set[Address] = set()
             await concurrently(
                 partial(self._heard, node, route.target_id, SlotSet(slots), deaf) for node in others
             )
-            # Who has heard it from the target knows; only the source has more to do then.
+            # Nodes that have heard from the target need no SETSLOT, except for the source.
             await self._setslot(route.source, wanted, unless=NO_PRIMARY)
             await concurrently(
                 partial(self._setslot, other, wanted, unless=NO_PRIMARY)
@@ -418,12 +417,12 @@ class Mover:
             )
 
     async def _heard(self, node: Address, target_id: str, slots: SlotSet, deaf: set[Address]) -> None:
-        """Returns when `node` has heard from the target itself that it owns `slots`; or after a while, and
-        adds it to `deaf` then.
+        """Waits until `node` has heard from the target itself that the target owns `slots`. On a timeout,
+        adds `node` to `deaf`.
 
-        The target tells of each slot of the group by a message of its own. Redis 7.0 that is told by SETSLOT
-        first takes the earlier ones of these for the target's word that it does not claim the later slots,
-        remembers that for good, and so loses such a slot when it gets it back one day.
+        The target announces each slot of the group in a separate message. If Redis 7.0 gets SETSLOT first, it
+        takes the earlier messages to mean that the target does not claim the later slots. It remembers that
+        permanently, and so loses such a slot if it ever gets it back.
         """
         with trio.move_on_after(HEARD_TIMEOUT_S):
             while slots - (await ask(self._fleet, node, "server")).owners().get(target_id, SlotSet()):
@@ -438,11 +437,11 @@ class Mover:
     async def _setslot(
         self, node: Address, wanted: Sequence[Command], *, unless: str | None = None, kept: bool = False
     ) -> None:
-        """Raises CtlError for a refusal, other than one that says `unless`.
+        """Raises CtlError for a refusal, unless its text contains `unless`.
 
-        `kept`: where nodes can, they answer when the order is safe with their replicas and on disk. Valkey's
-        always wait for replicas. They refuse when one does not answer: one that has died. It is not asked the
-        next time.
+        With `kept`, nodes that support it reply only once the change is on their replicas and on disk. Valkey
+        always waits for replicas. A node refuses if a replica does not answer because it has died; on the
+        retry, it no longer waits for that replica.
         """
         for left in reversed(range(SETSLOT_TRIES)):
             self._guard()
@@ -456,7 +455,7 @@ class Mover:
     async def _setslot_all(
         self, node: Address, wanted: Sequence[Command], unless: str | None, *, kept: bool
     ) -> list[tuple[Command, ReplyError]]:
-        """Those that failed. Where each waits for replicas, some wait at the same time."""
+        """Returns the commands that failed. If each waits for replicas, several are sent concurrently."""
         failed: list[tuple[Command, ReplyError]] = []
         asks = kept and node in self._waits_if_asked
         until = ("TIMEOUT", REPLICAS_TIMEOUT_MS) if asks else ()
@@ -476,7 +475,7 @@ class Mover:
 
 
 def _pipelines(batches: Sequence[Batch]) -> Iterator[list[Batch]]:
-    """Batches that are sent at once, all of one database; one that is large by itself goes alone."""
+    """Groups batches into pipelines, each for one database; a batch that is large by itself goes alone."""
     pipeline: list[Batch] = []
     keys = size_bytes = 0
     for batch in batches:
@@ -492,7 +491,7 @@ def _pipelines(batches: Sequence[Batch]) -> Iterator[list[Batch]]:
 
 
 def _passing(route: Route, error: ReplyError) -> ReplyError:
-    """The error itself when it may pass. Raises CtlError for any other.
+    """Returns the error if it is transient. Raises CtlError for any other.
 
     MIGRATE wraps what the target answered: `ERR Target instance replied with error: LOADING …`.
     """
@@ -518,11 +517,11 @@ async def agreed(
     *,
     timeout_s: float | None = None,
 ) -> None:
-    """Returns when every one of `nodes` names these owners, by slot, and has none of the slots open.
+    """Returns once all `nodes` report these owners, by slot, and have none of the slots open.
 
-    They must know the owners' configuration epochs as well. A node that has not heard of the last one may
-    take the same for itself when it gets one of the slots next, and lose it when the collision is settled.
-    Raises CtlError when they do not agree within `timeout_s`, AGREE_TIMEOUT_S if it is not given.
+    The nodes must know the owners' config epochs as well. A node that has missed the latest epoch may take
+    the same one when it next gets one of the slots, and lose the slot when the collision is resolved.
+    Raises CtlError if they do not agree within `timeout_s` (by default `AGREE_TIMEOUT_S`).
     """
     timeout_s = AGREE_TIMEOUT_S if timeout_s is None else timeout_s
     wanted: dict[str, SlotSet] = {}
@@ -541,7 +540,7 @@ async def agreed(
 
 
 def unheard(snapshot: ClusterSnapshot, owners: dict[str, SlotSet]) -> str | None:
-    """The first node that names another owner for a slot, or has one open. None when all agree."""
+    """A message about the first node that names another owner or has a slot open; None if all agree."""
     silent = [f"{where} does not answer: {why}" for where, why in snapshot.unreachable.items()]
     own_words = (view.myself for view in snapshot.views)
     epochs = {line.node_id: line.config_epoch for line in own_words if line.node_id in owners}

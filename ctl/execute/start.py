@@ -24,9 +24,9 @@ LOOK_EVERY_S = 0.05
 async def start_nodes(
     cluster: LocalCluster, nodes: Sequence[LocalNode], on_event: OnEvent, *, timeout_s: float
 ) -> ClusterSnapshot:
-    """Starts `nodes`; returns when every running node says cluster_state:ok and replicas follow.
+    """Starts `nodes`; returns once every running node reports cluster_state:ok and replicas are in sync.
 
-    Raises CtlError when one ends, or the time is over; what was started keeps running then.
+    Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
     missing = "they do not answer"
     try:
@@ -58,7 +58,7 @@ async def start_nodes(
 
 
 async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
-    """To each other, nodes that look for each other at old addresses."""
+    """Reintroduces nodes that still look for each other at old addresses."""
     for view in snapshot.views:
         for member in moved(snapshot, view):
             assert member.view is not None, "it answers"
@@ -66,7 +66,7 @@ async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
 
 
 def _behind(view: NodeView, snapshot: ClusterSnapshot) -> bool:
-    """Whether it is a replica without a link to a primary that runs."""
+    """Whether the node is a replica whose primary is running but whose link to it is not up."""
     running = {each.myself.node_id for each in snapshot.views}
     return view.myself.primary_id in running and view.info.get("master_link_status") != "up"
 

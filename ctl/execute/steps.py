@@ -1,4 +1,4 @@
-"""Carries out the steps of a change that move no slots. Each looks first whether it is done already."""
+"""Runs the steps of a change that move no slots. Each first checks whether it is already done."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def do(site: Site, step: Step) -> None:
 
 
 async def undo(site: Site, step: Step, undone: Step) -> None:
-    """Carries out `undone`, which `ctl.plan.change.undo_of` made of `step`. Raises CtlError."""
+    """Runs `undone`, the inverse of `step` from `ctl.plan.change.undo_of`. Raises CtlError."""
     if isinstance(step, Configure):
         await _configure(site, step, step.before)
     elif isinstance(step, AddPassword):
@@ -115,7 +115,7 @@ async def _start(site: Site, step: Start) -> None:
 
 
 async def _equip(site: Site, step: Equip) -> None:
-    """With those users that are still the same on all members."""
+    """Gives the new node those of the step's users that are still identical on all members."""
     snapshot = await site.look()
     members = [view.address for view in snapshot.views if view.address != step.address]
     same = await shared_users(site.fleet, members)
@@ -129,7 +129,7 @@ async def _equip(site: Site, step: Equip) -> None:
 
 
 async def view_of(fleet: Fleet, address: Address) -> NodeView:
-    """Of a node that need not be a member yet. Raises CtlError."""
+    """The view of a node that need not be a member yet. Raises CtlError."""
     try:
         return await ask(fleet, address)
     except ReplyError as error:
@@ -160,12 +160,12 @@ async def _join(site: Site, step: Join) -> None:
 
 
 async def restore_roles(site: Site, nodes: Iterable[str]) -> None:
-    """Makes `nodes`, by their ids, primaries again that were some for the plan, with the replicas they had.
+    """Makes `nodes` (ids) primaries again if they were when the plan was made, with their former replicas.
 
-    A primary that gives its last slot away becomes a replica of whoever took it, and its replicas follow. It
-    has no data of its own then; a soft reset and a new introduction make it an empty primary. FLUSHALL is for
-    those replicas: redis-server empties itself at a reset without a trace in its replication stream, so one
-    that had the same primary would continue where it was, and keep the data of that.
+    A primary that gives away its last slot becomes a replica of the new owner, and so do its replicas. It has
+    no data of its own then; a soft reset and a new MEET make it an empty primary. The FLUSHALL is for those
+    replicas: redis-server does not replicate the flush of a reset, so a replica that shared its primary would
+    continue from its offset and keep that primary's data.
     """
     for node in nodes:
         seat, member = site.roster.seat(node), (await site.look()).member(node)
@@ -183,8 +183,8 @@ async def restore_roles(site: Site, nodes: Iterable[str]) -> None:
 
 
 async def _copy_functions(site: Site, members: list[NodeView], newcomer: NodeView) -> None:
-    """A primary that gets slots needs the functions that clients call there. It gets those that are the same
-    on all other primaries.
+    """Loads the function libraries that are identical on all other primaries into the new node, since clients
+    will call them there once it has slots.
     """
     told = []
     for view in members:
@@ -207,12 +207,12 @@ async def _leave(site: Site, step: Leave) -> None:
         kept = f"replicas ({', '.join(followers)})" if followers else "slots"
         raise CtlError(f"{member.name if member else step.node[:8]} still has {kept}")
     if step.address is not None and step.address not in addresses(snapshot):
-        # Nobody may know it any more, and it has to be told too.
+        # The other nodes may have forgotten the leaving node already, but it needs its commands too.
         alone = await gather_only(site.fleet, [step.address])
         snapshot = ClusterSnapshot((*snapshot.views, *alone.views), snapshot.unreachable)
     await _run(site, plan_leave(snapshot, step.node))
     left = [view.address for view in snapshot.views if view.myself.node_id == step.node]
-    # It may go on to answer, and knows nobody then.
+    # The removed node may keep answering, but knows no other node, so it is no use as a seed.
     site.seeds = tuple(seed for seed in site.seeds if seed not in left)
 
 
@@ -236,7 +236,7 @@ def _member_of(snapshot: ClusterSnapshot, step: Attach) -> Member:
 
 
 async def _configure(site: Site, step: Configure, wanted: Mapping[str, Mapping[str, str]]) -> None:
-    """All nodes, or none: where one refuses, those before it get back what they had."""
+    """Configures all nodes or none: if one refuses, the earlier ones get their old values back."""
     snapshot = await site.look()
     nodes = [member for member in snapshot.members if member.node_id in wanted]
     if silent := [member.name for member in nodes if not member.reachable]:

@@ -1,7 +1,7 @@
-"""How ctl speaks TLS to nodes: redis-cli's options.
+"""ctl's TLS connections to nodes, with the same options as redis-cli.
 
-Other than redis-cli, ctl also checks that a certificate is for the host it connects to, or for the --sni
-name: whoever has some certificate of the authority is not yet that node.
+Unlike redis-cli, ctl also checks that a certificate is for the host it connects to, or for the --sni name:
+holding some certificate from the authority does not prove that a peer is that node.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ HANDSHAKE_TURNS = 3
 
 @dataclass(frozen=True, slots=True)
 class TlsOptions:
-    """Paths are absolute; `name` is what certificates must be for, if not for the host connected to."""
+    """Paths are absolute. `name`, if set, is the name that certificates must match instead of the host."""
 
     ca_file: str | None = None
     ca_directory: str | None = None
@@ -32,7 +32,7 @@ class TlsOptions:
     insecure: bool = False
 
     def for_redis_cli(self) -> str:
-        """The same as redis-cli's options, for a shell."""
+        """These options as shell-quoted arguments for redis-cli."""
         options = {
             "--cacert": self.ca_file,
             "--cacertdir": self.ca_directory,
@@ -45,7 +45,7 @@ class TlsOptions:
 
 
 def tls_client(options: TlsOptions) -> TlsClient:
-    """Raises UsageError for files that are of no use."""
+    """Raises UsageError for unusable files."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if options.insecure:
         context.check_hostname = False
@@ -74,7 +74,7 @@ def tls_client(options: TlsOptions) -> TlsClient:
 
 
 def tls_server(certificate: str, key: str) -> ssl.SSLContext:
-    """For a server of our own. Raises UsageError for files that are of no use."""
+    """The TLS context for ctl's own server. Raises UsageError for unusable files."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     try:
         _look_at(certificate, key)
@@ -115,7 +115,7 @@ def refuse_unfit(certificate: str, key: str, authorities: str, host: str) -> Non
 
 
 def bundle(authorities: Sequence[str], into: Path) -> None:
-    """One file of several. Raises CtlError."""
+    """Concatenates the authorities' certificates into one file. Raises CtlError."""
     try:
         into.write_text("\n".join(Path(path).read_text().strip() for path in authorities) + "\n")
     except (OSError, UnicodeDecodeError) as error:
@@ -123,6 +123,6 @@ def bundle(authorities: Sequence[str], into: Path) -> None:
 
 
 def _look_at(*paths: str | None) -> None:
-    """OpenSSL does not say which file is missing. Raises OSError."""
+    """Raises OSError for a missing file, because OpenSSL's own error does not name it."""
     for path in filter(None, paths):
         os.stat(path)

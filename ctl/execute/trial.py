@@ -1,10 +1,10 @@
-"""Starts another program beside a local cluster, before any of its nodes is touched.
+"""Tries another server program beside a local cluster, before any of its nodes is touched.
 
-It gets the settings of the nodes that it is to run, and the data of each shard, one after the other: a
-snapshot, as their replicas get it, or a copy of the files of a node that will have to read its own. It knows
-no other node and serves nobody. What it cannot read or do shows here, and not at the first node.
+The program gets the settings of the nodes that it is to run, and each shard's data in turn: a snapshot as a
+replica would get it, or a copy of the files if the node will have to load its own. It knows no other node and
+serves no clients. So anything that it cannot read or do shows up here, not on the first real node.
 
-    DIR/trial/        removed at the end, and by the next trial where ctl was killed
+    DIR/trial/        removed at the end, or by the next trial if ctl was killed
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ OF_THE_NODE = (
     *("port", "tls-port", "bind", "dir", "logfile", "pidfile", "daemonize", "unixsocket", "unixsocketperm"),
     *("cluster-enabled", "cluster-config-file", "cluster-port", "replicaof", "supervised", "save"),
 )
-"""Directives that the trial has of its own; all that begin with cluster-announce- are left out as well."""
+"""Directives that a trial does not copy from the node. All cluster-announce-* ones are left out as well."""
 _TYPE = re.compile(r"type (?:or opcode )?(\d{1,3})\b")
 _VERSION = "RDB format version 12"
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One start: with the settings of `node`, and the data of `giver`, or its own where it has no replica."""
+    """One trial start: the settings of `node` and a snapshot of `giver`, or its files if `reads_own`."""
 
     node: LocalNode
     settings: tuple[Directive, ...]
@@ -79,7 +79,7 @@ async def try_out(site: Site, step: Trial) -> None:
 
 
 def _parts(cluster: LocalCluster, snapshot: ClusterSnapshot, step: Trial) -> Iterator[Part]:
-    """One for each shard, and one for each node whose settings are others than were tried."""
+    """One part for each shard, and one for each node whose settings have not been tried yet."""
     by_address = {cluster.address(node): node for node in cluster.nodes}
     tried: set[tuple[Directive, ...]] = set()
     shards: set[str] = set()
@@ -104,7 +104,7 @@ def _settings(cluster: LocalCluster, node: LocalNode) -> Iterator[Directive]:
 
 
 async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part) -> None:
-    """Raises CtlError when it ends, or does not answer in time."""
+    """Raises CtlError if the program exits or does not answer in time."""
     port = next_port(cluster)
     node = LocalNode(port)
     directory = cluster.directory / local.TRIAL
@@ -131,7 +131,7 @@ async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part) -> 
     try:
         await local.wait_ready(trial, trial.nodes, site.fleet, timeout_s=site.timeout_s)
     except CtlError as error:
-        why = error.text.partition(" ")[2].partition(" ")[2]  # without the name of a node that nobody knows
+        why = error.text.partition(" ")[2].partition(" ")[2]  # drops the trial node's meaningless name
         file = home / data_files(part.settings)[0]
         why = why.replace(f"The RDB file {file}", "the snapshot").partition(". ")[0].rstrip(".")
         key = await trio.to_thread.run_sync(_unreadable, file, why)
@@ -144,7 +144,7 @@ async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part) -> 
 
 
 def _give_users(cluster: LocalCluster, trial: LocalCluster, part: Part, server: str) -> None:
-    """Those of the node, in words that `server` knows. Raises CtlError where it has none for them."""
+    """Copies the node's users, in rules that `server` understands. Raises CtlError if it lacks such rules."""
     [node] = trial.nodes
     kept = conf = trial.conf_path(node)
     theirs = users_file(cluster.node_directory(part.node), read_directives(cluster.conf_path(part.node)))
@@ -162,7 +162,7 @@ def _give_users(cluster: LocalCluster, trial: LocalCluster, part: Part, server: 
 
 
 def _memory_lacking(giver: Member) -> str:
-    """Why this machine cannot hold the data of the node once more; empty where it can."""
+    """Why this machine cannot hold a second copy of the node's data; empty if it can."""
     used = int(giver.view.info.get("used_memory", "0")) if giver.view else 0
     free = free_bytes()
     if free is None or used * 1.5 <= free:
@@ -171,9 +171,9 @@ def _memory_lacking(giver: Member) -> str:
 
 
 def _unreadable(path: Path, why: str) -> str:
-    """Which key it is whose type the program has named as unknown; empty where it has not.
+    """Names a key of the type that the program reported as unknown; empty if it reported none.
 
-    A file of Shoal is of a newer version than Redis 7.0's where a hash has fields that expire, and only then.
+    Shoal writes a newer RDB version than Redis 7.0's if and only if a hash has expiring fields.
     """
     kind = _TYPE.search(why)
     if not path.is_file() or (kind is None and _VERSION not in why):
@@ -187,7 +187,7 @@ def _unreadable(path: Path, why: str) -> str:
                     if isinstance(item, Entry) and (item.payload[:1] == code if code else item.kind):
                         return f" (key {name_of(item.key)!r})"
     except (OSError, RdbError, ValueError):
-        return ""  # the program's own reason stands
+        return ""  # the program's own reason is enough
     return ""
 
 

@@ -1,13 +1,13 @@
-"""One node after the other gets another program, while clients go on.
+"""Switches the nodes to another server program one at a time, while clients keep working.
 
-    its slots to a replica → stop → start → it follows, the others hear it, all agree → the next
+    fail over to a replica → stop → start → it replicates, the others hear from it, all agree → next node
 
-A node that ctl starts is put back by itself: when the new program ends, cannot read its primary's data or is
-not heard by the others, the old one is started again, and the step counts as never done. So what can be wrong
-with a new version shows at the first replica, where nobody writes. For nodes that the operator's command
-restarts, ctl can only stop there.
+A node that ctl starts is rolled back automatically. If the new program exits, cannot read its primary's data
+or is not heard by the others, the old one is started again and the step counts as never done. So problems
+with a new version show on the first replica, where no client writes. If the operator's command restarts the
+nodes, ctl can only stop at that point.
 
-All that belongs to one node is done to its end, whatever happens to ctl but a SIGKILL.
+Once started, the work on one node is always finished, unless ctl gets a SIGKILL.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from ctl.text import listed
 
 SYNCS_MAX = 3
-"""How often a replica may begin to copy its primary before that counts as in vain."""
+"""How many full syncs a replica may start before it counts as failed."""
 
 
 class BystanderError(CtlError):
@@ -44,7 +44,7 @@ class BystanderError(CtlError):
 
 
 def next_server(cluster: LocalCluster, wanted: str | None) -> tuple[str, ...]:
-    """The command that starts its nodes from now on: `wanted`, else the same engine, ours as this ctl has it.
+    """The nodes' new start command: `wanted`, or else the same server (for Shoal, this ctl's version).
 
     Raises UsageError.
     """
@@ -54,8 +54,8 @@ def next_server(cluster: LocalCluster, wanted: str | None) -> tuple[str, ...]:
 
 
 async def restart(site: Site, step: Restart) -> None:
-    """Raises RevertedError where the node runs what it ran before, else CtlError."""
-    await trio.lowlevel.checkpoint()  # between two nodes is where Ctrl-C ends it
+    """Raises RevertedError if the node was rolled back to its old program, otherwise CtlError."""
+    await trio.lowlevel.checkpoint()  # Ctrl-C takes effect between two nodes
     with trio.CancelScope(shield=True):
         await _Turn(site, step).take()
 
@@ -63,7 +63,7 @@ async def restart(site: Site, step: Restart) -> None:
 async def revive(
     cluster: LocalCluster, change: Change, numbers: Iterable[int], credentials: Credentials
 ) -> None:
-    """Starts nodes that the steps `numbers` have stopped and not started: their slots may be needed.
+    """Starts the nodes that the steps `numbers` left stopped, since their slots may be needed.
 
     Raises CtlError.
     """
@@ -80,7 +80,7 @@ async def revive(
 
 
 class _Turn:
-    """The turn of one node."""
+    """The upgrade of one node."""
 
     def __init__(self, site: Site, step: Restart) -> None:
         self._site, self._step = site, step
@@ -117,7 +117,7 @@ class _Turn:
         self._site.former[self._step.node] = member.server or self._step.before
 
     def _has_it(self, member: Member) -> bool:
-        """Whether an interrupted run has got so far already."""
+        """Whether an interrupted run has already upgraded this node."""
         step = self._step
         return member.server == step.after != step.before and (
             not step.server or step.server == self._server_now()
@@ -128,7 +128,7 @@ class _Turn:
         return node.server or cluster.server
 
     def _local(self) -> tuple[LocalCluster, LocalNode]:
-        """As the record has it now. Raises CtlError for a node that ctl has not started."""
+        """The cluster and the node, from the current record. Raises CtlError if ctl did not start it."""
         cluster = self._site.local and local.load(self._site.local.directory)
         for node in cluster.nodes if cluster else ():
             assert cluster is not None
@@ -144,7 +144,7 @@ class _Turn:
             self._site.note(note)
 
     async def _give_back(self, users: Users) -> None:
-        """Users who were in none of the node's files. One whom a file has otherwise is as the file says."""
+        """Restores the users that were in none of the node's files. If a file has a user, the file wins."""
         member = (await self._site.look()).member(self._step.node)
         if member is None or member.view is None:
             return
@@ -168,7 +168,7 @@ class _Turn:
                 f"{self._name} came back without {names}, who {were} in none of its files; now in one."
             )
 
-    # By ctl
+    # Restart by ctl
 
     async def _by_ctl(self) -> None:
         step = self._step
@@ -201,7 +201,7 @@ class _Turn:
             )
 
     async def _start(self, server: tuple[str, ...], name: str, files: DataFiles) -> None:
-        """With its own data, or where it cannot read them, and has a primary to copy, without."""
+        """Starts the node with its data, or without if it cannot load them and can sync from a primary."""
         try:
             await self._launch(server, name)
         except CtlError:
@@ -220,7 +220,7 @@ class _Turn:
         await local.wait_ready(cluster, [node], self._site.fleet, timeout_s=self._site.timeout_s)
 
     async def _can_copy(self) -> bool:
-        """Whether it is a replica whose primary answers."""
+        """Whether the node is a replica whose primary answers."""
         lines = [
             line for view in await self._others() for line in view.lines if line.node_id == self._step.node
         ]
@@ -229,7 +229,7 @@ class _Turn:
         return bool(lines) and all((m := snapshot.member(p or "")) and m.reachable for p in primaries)
 
     async def _put_back(self, why: CtlError, files: DataFiles) -> None:
-        """Raises RevertedError, or CtlError where the old program does not come back either."""
+        """Restarts the old program. Raises RevertedError, or CtlError if that one fails too."""
         step = self._step
         name = step.after or step.server[0]
         if step.former in ((), step.server):
@@ -254,7 +254,7 @@ class _Turn:
             f"{self._name} does not work with {name}: {why.text}", f"It runs {step.before} again."
         ) from why
 
-    # By a command of the operator's
+    # Restart by the operator's command
 
     async def _by_command(self, member: Member) -> None:
         step = self._step
@@ -270,7 +270,7 @@ class _Turn:
                 f"Install {step.after} there first.",
             )
 
-    # What must be so
+    # Conditions to wait for
 
     async def _others(self) -> tuple[NodeView, ...]:
         seats = self._site.roster.seats
@@ -305,8 +305,8 @@ class _Turn:
     async def _until(
         self, missing: Callable[[ClusterSnapshot], str | None], steady_s: float
     ) -> ClusterSnapshot:
-        """Returns when nothing has been missing for `steady_s`. The time-out does not run while the node
-        copies its primary, unless it begins to do so again and again. Raises CtlError.
+        """Returns once nothing has been missing for `steady_s`. The time-out is suspended during a full sync,
+        unless the node keeps starting new ones. Raises CtlError.
         """
         deadline_s = trio.current_time() + self._site.timeout_s
         met_since_s, first_syncs = math.inf, None
@@ -336,8 +336,8 @@ class _Turn:
 
 
 def _syncs(snapshot: ClusterSnapshot, node: str) -> tuple[int | None, bool]:
-    """How many copies the node's primary has begun to give, None where it does not say, and whether the node
-    is taking one, or loading its own data.
+    """The number of full syncs that the node's primary has started (None if not reported), and whether the
+    node is in a full sync or loading its own data.
     """
     member = snapshot.member(node)
     primary = snapshot.member(member.line.primary_id or "") if member else None

@@ -1,4 +1,4 @@
-"""ACL users of running nodes: read, given to others, and written to where a node keeps them."""
+"""Reads the ACL users of running nodes, copies them to other nodes, and saves them to the nodes' files."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from node.resp.client import LinkError, Reply, ReplyError
 
 
 async def users_of(fleet: Fleet, node: Address) -> dict[str, str] | None:
-    """None where the node has no such command, or this user may not call it. Raises UnreachableError."""
+    """Rules by user name; None if ACL LIST is unknown or denied to this user. Raises UnreachableError."""
     try:
         [reply] = await fleet.pipeline(node, [("ACL", "LIST")])
     except LinkError as error:
@@ -25,15 +25,15 @@ async def users_of(fleet: Fleet, node: Address) -> dict[str, str] | None:
 
 
 async def shared_users(fleet: Fleet, nodes: Iterable[Address]) -> dict[str, str]:
-    """Those that are the same on all nodes that tell theirs. Raises UnreachableError."""
+    """The users that are identical on all nodes that report theirs. Raises UnreachableError."""
     told = [users for node in nodes if (users := await users_of(fleet, node)) is not None]
     return shared(told)[0]
 
 
 async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) -> list[str]:
-    """Makes the users of the node, which runs `server`, as `wanted` has them; others stay as they are.
+    """Sets the `wanted` users on the node, which runs `server`; its other users stay as they are.
 
-    Returns the names of those that were not so. Raises CtlError.
+    Returns the names of the users that were added or changed. Raises CtlError.
     """
     try:
         has = await users_of(fleet, node) or {}
@@ -53,7 +53,7 @@ async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) ->
 
 
 async def take_users(fleet: Fleet, node: Address, names: Sequence[str]) -> None:
-    """The node has them no more. Raises CtlError."""
+    """Deletes these users from the node. Raises CtlError."""
     if not names:
         return
     try:
@@ -66,7 +66,7 @@ async def take_users(fleet: Fleet, node: Address, names: Sequence[str]) -> None:
 
 
 async def save(fleet: Fleet, node: Address) -> None:
-    """Has the node write its users and settings to its own files. Raises CtlError where it has none."""
+    """Makes the node save its users and settings to its files. Raises CtlError if it has no files."""
     try:
         aclfile, info = await fleet.pipeline(node, [("CONFIG", "GET", "aclfile"), ("INFO", "server")])
         if isinstance(aclfile, ReplyError):
@@ -85,6 +85,6 @@ async def save(fleet: Fleet, node: Address) -> None:
 
 
 def _value(reply: Reply) -> str:
-    """Of CONFIG GET of one directive."""
+    """The value in a reply to CONFIG GET of one directive."""
     words: Iterable[Reply] = reply if isinstance(reply, list) else ()
     return next((word.decode(errors="replace") for word in list(words)[1:2] if isinstance(word, bytes)), "")

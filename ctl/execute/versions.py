@@ -1,7 +1,7 @@
-"""Which server and version each local node ran when it was last seen, so that a start can tell of another.
+"""Records the server and version that each local node last ran, so that a start can report a change.
 
-Shoal's own nodes run in the environment of the ctl that starts them, which may be newer, or older, than the
-one they ran in before.
+Shoal's own nodes run in the Python environment of the ctl that starts them, which may be newer or older than
+the one they ran in before.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _VERSION = re.compile(rb"(\w+) server v=(\S+)")
 
 
 async def version_of(server: Sequence[str]) -> str:
-    """Name and version of what a command starts, as `redis 8.8.0`; empty where it does not say."""
+    """The name and version of the server that a command starts, such as `redis 8.8.0`; empty if unknown."""
     with trio.move_on_after(ANSWER_TIMEOUT_S):
         try:
             done = await trio.run_process(
@@ -37,12 +37,12 @@ async def version_of(server: Sequence[str]) -> str:
 
 
 def servers_of(snapshot: ClusterSnapshot) -> dict[Address, str]:
-    """Name and version by address, of the members that answer."""
+    """The server name and version of each reachable member, by address."""
     return {member.address: member.server for member in snapshot.members if member.address and member.server}
 
 
 def note_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: OnEvent) -> LocalCluster:
-    """`cluster` with what its nodes run, recorded; tells of those that ran something else before."""
+    """Records what the nodes run now, reports any that ran something else, and returns the new record."""
     now = servers_of(snapshot)
     changed: dict[tuple[str, str], int] = {}
     for node in cluster.servers:

@@ -1,4 +1,4 @@
-"""Looks at a cluster again and again. A node that does not answer in time does not hold up the others."""
+"""Polls a cluster. A node that does not answer in time does not hold up the others."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ COUNTED_SLOTS = 128
 
 
 class Sampler:
-    """Connections that are kept between looks. With `times` each look asks how long commands took."""
+    """Takes samples over connections that stay open. With `times`, it also asks for command latencies."""
 
     def __init__(
         self, credentials: Credentials, seeds: Sequence[Address], *, interval_s: float, times: bool = False
@@ -37,7 +37,7 @@ class Sampler:
         self._asks_times = times
 
     async def sample(self) -> Sample:
-        """Raises UnreachableError when nobody answers the first time; later that is a `silent` sample."""
+        """Raises UnreachableError if no node answers the first time; later that gives a `silent` sample."""
         at_s, clock_s = time.time(), time.monotonic()
         try:
             snapshot = await gather(self._fleet, self._seeds)
@@ -46,7 +46,7 @@ class Sampler:
                 raise
             self._last = replace(self._last, at_s=at_s, clock_s=clock_s, silent=error.text)
             return self._last
-        # Asked first next time: whoever is up then leads to the others, whichever of them are gone by now.
+        # All members become seeds, so that any one that is still up next time leads to the others.
         self._seeds |= {member.address for member in snapshot.members if member.address}
         moving = await self._moving(snapshot)
         migrations = await self._migrations(snapshot)
@@ -81,7 +81,7 @@ class Sampler:
         return sum(counts.values()) if counts is not None else None
 
     async def _migrations(self, snapshot: ClusterSnapshot) -> tuple[SlotMigration, ...]:
-        """Of all sources that know such jobs."""
+        """The atomic migrations of all primaries that support them."""
         found: dict[str, SlotMigration] = {}
 
         async def one(member: Member) -> None:
@@ -101,7 +101,7 @@ class Sampler:
         return tuple(found[name] for name in sorted(found))
 
     async def _times(self, snapshot: ClusterSnapshot) -> dict[str, dict[int, int]]:
-        """By node, without those that do not tell."""
+        """The latency histograms by node id; nodes that report none are left out."""
         found: dict[str, dict[int, int]] = {}
 
         async def one(view: NodeView) -> None:
@@ -117,5 +117,5 @@ class Sampler:
 
 
 async def every(interval_s: float, started: float, number: int) -> None:
-    """Waits for the time of look `number`; when looks take longer than the interval, not at all."""
+    """Sleeps until poll `number` is due; returns at once if polls take longer than the interval."""
     await trio.sleep_until(max(trio.current_time(), started + number * interval_s))

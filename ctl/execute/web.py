@@ -1,7 +1,7 @@
-"""A small web server: requests in, replies out, over connections that stay open.
+"""A small web server with persistent connections.
 
-h11 reads and writes HTTP/1.1, trio has the sockets; what is asked is the handler's business. Meant for one
-page and a few people who look at it, so requests are small and there are not many connections.
+h11 reads and writes HTTP/1.1, trio handles the sockets, and the handler interprets the requests. It is meant
+for one page and a few viewers, so requests are small and connections few.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """`body` is whole, or comes in pieces for as long as there are any."""
+    """`body` is either complete bytes or a stream of chunks."""
 
     status: int
     kind: str
@@ -52,11 +52,11 @@ Handler: TypeAlias = Callable[[Request], Awaitable[Reply]]
 
 
 class _TooLargeError(Exception):
-    """A body that nobody of ours sends."""
+    """A request body larger than any that our page sends."""
 
 
 async def listen(host: str, port: int) -> list[trio.SocketListener]:
-    """Listeners at `host`, on a free port for 0. Raises CtlError."""
+    """Listens on `host`; port 0 picks a free port. Raises CtlError."""
     try:
         return await trio.open_tcp_listeners(port, host=host)
     except OSError as error:
@@ -73,7 +73,7 @@ def port_of(listeners: list[trio.SocketListener]) -> int:
 async def serve(
     listeners: list[trio.SocketListener], handler: Handler, *, tls: ssl.SSLContext | None = None
 ) -> None:
-    """Until it is cancelled."""
+    """Serves until cancelled."""
     room = trio.CapacityLimiter(CONNECTIONS_MAX)
     await trio.serve_listeners(partial(_connected, handler, tls, room), listeners)
 
@@ -81,7 +81,7 @@ async def serve(
 async def _connected(
     handler: Handler, tls: ssl.SSLContext | None, room: trio.CapacityLimiter, socket: trio.SocketStream
 ) -> None:
-    """One connection. What a client does wrong, and that it goes away, ends that one alone."""
+    """Serves one connection. A client's error or disconnect ends only that connection."""
     stream: Stream = trio.SSLStream(socket, tls, server_side=True, https_compatible=True) if tls else socket
     async with stream:
         try:
@@ -97,7 +97,7 @@ async def _connected(
 
 
 class _Connection:
-    """Requests one after the other."""
+    """Handles the requests of one connection, one at a time."""
 
     def __init__(self, stream: Stream, handler: Handler) -> None:
         self._stream = stream
@@ -160,7 +160,7 @@ class _Connection:
         await self._send(h11.EndOfMessage())
 
     async def _refuse(self, status: int, text: str) -> None:
-        """The last words on this connection."""
+        """Sends an error as the last reply on this connection."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             body = text.encode()
             headers = [

@@ -1,13 +1,12 @@
-"""The clients of a drill: they write and read keys of all slots, and note what came of it.
+"""The clients of a drill: they write and read keys across all slots, and record the results.
 
-As any client of a cluster they have a map of slots, follow MOVED and ASK, and ask for a new map when a
-command fails: some node, or a sentinel that knows the one primary of all slots. A *group* shares a map and
-the nodes that it can reach; a partition has a group on each side. In a group each shard (the slots of one
-primary, as they were at first) has a writer and a reader of its own, so what one shard suffers delays no
-other.
+Like any cluster client they keep a slot map and follow MOVED and ASK. When a command fails they fetch a new
+map, from any node or from a sentinel (whose one primary then owns all slots). A *group* shares a map and a
+set of reachable nodes; a partition has one group on each side. Within a group each shard (one primary's slots
+at the start) has its own writer and reader, so trouble in one shard delays no other.
 
-Values are `run:number`. A write sends one number once: what failed is never sent again, so a write that was
-done although its reply was lost cannot be mistaken for its repetition.
+Values are `run:number`. Each number is sent only once and failed writes are never retried, so a write that
+succeeded but lost its reply cannot be confused with a retry.
 """
 
 from __future__ import annotations
@@ -30,8 +29,8 @@ KEY_TTL_S = 3600
 REDIRECTIONS_MAX = 5
 PAUSE_AFTER_ERROR_S = 0.01
 MAP_AGE_MIN_S = 0.05
-READ_EACH = 4  # one read for so many writes
-# Replies that a node gives before it does anything; all others leave open what was done.
+READ_EACH = 4  # one read per this many writes
+# Errors that a node returns before it executes anything; after any other error the outcome is unknown.
 _NOT_DONE = frozenset(
     (
         "MOVED", "ASK", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "TRYAGAIN", "NOAUTH", "NOPERM",
@@ -50,7 +49,7 @@ class Shard:
 
 @dataclass
 class Records:
-    """What all clients have noted, times in seconds of trio's clock until `shifted`."""
+    """The records of all clients. Times are in milliseconds of trio's clock."""
 
     writes: list[tuple[str, str, Write]] = field(default_factory=list)  # (group, shard, …)
     reads: list[Read] = field(default_factory=list)
@@ -59,7 +58,7 @@ class Records:
 
 
 class Failed(Exception):  # noqa: N818  the name says what happened
-    """A command that did not succeed. `sent` when a node may have done it all the same."""
+    """A failed command. `sent` means that a node may have executed it anyway."""
 
     def __init__(self, kind: str, text: str, *, sent: bool) -> None:
         super().__init__(text)
@@ -69,7 +68,7 @@ class Failed(Exception):  # noqa: N818  the name says what happened
 
 
 class Group:
-    """Clients that reach the same nodes. `cut` holds those that they do not, during a partition."""
+    """Clients that reach the same nodes. During a partition, `cut` holds the nodes that they cannot reach."""
 
     def __init__(
         self,
@@ -92,7 +91,7 @@ class Group:
         self._asking = trio.Lock()
 
     async def learn(self) -> None:
-        """Takes the map of slots from the first place that tells one; several who ask at once ask once."""
+        """Fetches the slot map from the first node that has one. Concurrent callers share one fetch."""
         wanted_s = trio.current_time()
         async with self._asking:
             if self._map_at_s > wanted_s - MAP_AGE_MIN_S:
@@ -114,7 +113,7 @@ class Group:
         return bool(owners)
 
     async def connect(self, node: Address) -> Client:
-        """Raises Failed; ReplyError when the node refuses us."""
+        """Raises Failed, or ReplyError if the node refuses us."""
         if node in self.cut:
             await trio.sleep(self._timeout_s)
             raise Failed("no answer", f"{node}: no answer (partition)", sent=False)
@@ -132,14 +131,14 @@ class Group:
 
 
 class Connections:
-    """One task's connections, and commands on them that find their node."""
+    """One task's connections; routes its commands to the right node."""
 
     def __init__(self, group: Group) -> None:
         self._group = group
         self._clients: dict[Address, Client] = {}
 
     async def call(self, slot: int, *words: str | bytes | int) -> tuple[Reply, Address]:
-        """The reply and who gave it. Raises Failed."""
+        """The reply and the node that gave it. Raises Failed."""
         asking, owner = False, self._group.owner(slot)
         for _ in range(REDIRECTIONS_MAX):
             if owner is None:
@@ -152,7 +151,7 @@ class Connections:
                 raise Failed(reply.code, f"{owner}: {reply.text}", sent=sent)
             told, asking = _told(reply.text, owner), reply.code == "ASK"
             if not asking:
-                await self._group.learn()  # where one slot has gone, others have too
+                await self._group.learn()  # if one slot has moved, others have too
                 self._group.redirected(slot, told)
             owner = told
         raise Failed("redirections", f"nodes redirect slot {slot} to each other", sent=False)
@@ -186,13 +185,13 @@ def _kind_of(error: LinkError) -> str:
 
 
 def _told(text: str, asked: Address) -> Address:
-    """The address of `MOVED 3999 host:port`; an empty host is that of the node that was asked."""
+    """The address in `MOVED 3999 host:port`; an empty host means the node that was asked."""
     where = text.split()[2]
     return Address(asked.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
 
 
 def keys_for(shards: Iterable[Shard], run: str, group: str, count: int) -> Mapping[str, list[str]]:
-    """For each shard up to `count` keys, one in each of as many equal parts of its slots."""
+    """Up to `count` keys per shard, one in each of `count` equal parts of its slots."""
     parts: dict[int, tuple[str, int]] = {}
     for shard in shards:
         slots = list(shard.slots)
@@ -226,7 +225,7 @@ class Workload:
         self.keys = {group.name: keys_for(shards, self.run_id, group.name, keys) for group in groups}
 
     async def run(self) -> None:
-        """Until `stop`; then all that was begun has ended."""
+        """Runs until `stop`, and returns once all commands in progress have ended."""
         for group in self.groups:
             await group.learn()
         async with trio.open_nursery() as nursery:
@@ -241,7 +240,7 @@ class Workload:
         self._stopped.set()
 
     def acked(self, since_s: float = 0.0) -> set[tuple[str, str]]:
-        """(group, shard) of those that had a write acknowledged since then."""
+        """The (group, shard) pairs that had a write acknowledged since `since_s`."""
         return {
             (group, shard)
             for group, shard, write in reversed(self.records.writes)
@@ -297,14 +296,14 @@ class Workload:
         self.records.errors.append((trio.current_time() * 1000, failed.kind, failed.text))
 
     def number_of(self, reply: Reply) -> int | None:
-        """The number of a value, None for no value, FOREIGN for one that is not of this run."""
+        """The number in a value; None if there is no value, FOREIGN if the value is not from this run."""
         if reply is None:
             return None
         run, _, number = reply.partition(b":") if isinstance(reply, bytes) else (b"", b"", b"")
         return int(number) if run == self.run_id.encode() and number.isdigit() else FOREIGN
 
     async def read_all(self, timeout_s: float) -> dict[str, int | None]:
-        """The values of all keys, as far as they can be read in that time."""
+        """The values of all keys that can be read within `timeout_s`."""
         final: dict[str, int | None] = {}
         await self._with_all(timeout_s, partial(self._read_one, final))
         return final
@@ -314,7 +313,7 @@ class Workload:
         final[key] = self.number_of(reply)
 
     async def remove_all(self, timeout_s: float) -> None:
-        """Deletes the keys; those that cannot be reached end by themselves in an hour."""
+        """Deletes the keys; unreachable ones expire within an hour."""
 
         async def remove(links: Connections, key: str) -> None:
             await links.call(key_slot(key.encode()), "DEL", key)

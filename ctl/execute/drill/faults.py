@@ -1,9 +1,9 @@
-"""How faults are brought about, and ended.
+"""Injects and heals faults.
 
-A `Fault` is checked before anything is done (may we, can we), injected, and healed; healing may be called at
-any time, also when the injection stopped half-way, and twice. Processes of a local cluster get signals; a
-remote one has commands of the operator's, or, where a node may be harmed from inside, DEBUG FAULT. That ends
-by itself, so a ctl that was killed leaves nothing behind.
+A `Fault` is checked first (is it allowed, is it possible), then injected and healed. `heal` may be called at
+any time, even twice or after an incomplete injection. Processes of a local cluster get signals. A remote
+cluster needs the operator's commands, or DEBUG FAULT if its nodes allow that. A DEBUG FAULT expires by
+itself, so a killed ctl leaves nothing behind.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ctl.plan.drill import Drill
 from ctl.snapshot import Address, Member
 from node.resp.client import LinkError, ReplyError
 
-LONGER_MS = 10_000  # a fault that nobody heals ends so much after its time
+LONGER_MS = 10_000  # a fault that is never healed expires this long after its planned end
 _DEBUG_HINT = (
     "Start the nodes with enable-debug-command yes (`ctl cluster create --node-option "
     "enable-debug-command=yes`); redis-server nodes cannot do it."
@@ -30,7 +30,7 @@ _DEBUG_HINT = (
 
 
 class Fault(Protocol):
-    """Raises CtlError from each."""
+    """Every method may raise CtlError."""
 
     async def check(self) -> None: ...
     async def inject(self) -> None: ...
@@ -38,7 +38,7 @@ class Fault(Protocol):
 
 
 class Kill:
-    """SIGKILL, and a start."""
+    """Kills a node with SIGKILL; healing restarts it."""
 
     def __init__(self, cluster: LocalCluster, member: Member, fleet: Fleet) -> None:
         self._cluster, self._member, self._fleet = cluster, member, fleet
@@ -46,7 +46,7 @@ class Kill:
 
     async def check(self) -> None:
         node = local_node(self._cluster, self._member)
-        await keep(self._cluster, [node], self._fleet)  # a rehearsal costs no users
+        await keep(self._cluster, [node], self._fleet)  # so that the drill loses no ACL users
         self._port = node.port
 
     async def inject(self) -> None:
@@ -59,7 +59,7 @@ class Kill:
 
 
 class Pause:
-    """SIGSTOP, and SIGCONT."""
+    """Suspends a node with SIGSTOP; healing sends SIGCONT."""
 
     def __init__(self, cluster: LocalCluster, member: Member) -> None:
         self._cluster, self._member = cluster, member
@@ -80,8 +80,8 @@ class Pause:
 
 
 class Commands:
-    """Commands of the operator's, run by a shell once for each victim, which DRILL_NODE (host:port),
-    DRILL_HOST, DRILL_PORT and DRILL_NODE_ID name.
+    """Runs the operator's commands in a shell, once per victim. The variables DRILL_NODE (host:port),
+    DRILL_HOST, DRILL_PORT and DRILL_NODE_ID identify the victim.
     """
 
     def __init__(self, drill: Drill, fault: str, heal: str) -> None:
@@ -89,7 +89,7 @@ class Commands:
         self._harmed: list[Member] = []
 
     async def check(self) -> None:
-        """Nothing can be told of a command before it is run."""
+        """A command cannot be checked before it is run."""
 
     async def inject(self) -> None:
         for member in self._drill.victims:
@@ -103,7 +103,7 @@ class Commands:
 
 
 class Switch:
-    """DEBUG FAULT on nodes that allow it; `words` are those of each node."""
+    """Runs DEBUG FAULT on nodes that allow it; `words` has the arguments for each node."""
 
     def __init__(self, words: dict[Address, tuple[str | int, ...]], fleet: Fleet) -> None:
         self._words, self._fleet = words, fleet
@@ -116,7 +116,7 @@ class Switch:
         await concurrently(partial(self._debug, node, *words) for node, words in self._words.items())
 
     async def heal(self) -> None:
-        """All that answer are healed; raises the first error afterwards."""
+        """Heals all reachable nodes, then raises the first error, if any."""
         failed: list[CtlError] = []
 
         async def one(node: Address) -> None:
@@ -141,7 +141,7 @@ class Switch:
 
 
 def partition(drill: Drill, fleet: Fleet) -> Switch:
-    """Every node loses the nodes of all other sides."""
+    """A fault that cuts every node off from the nodes on all other sides."""
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
     words: dict[Address, tuple[str | int, ...]] = {}
     for side in drill.sides:
@@ -154,7 +154,7 @@ def partition(drill: Drill, fleet: Fleet) -> Switch:
 
 
 def slow_disk(drill: Drill, fleet: Fleet) -> Switch:
-    """Every sync of the victims takes longer."""
+    """A fault that delays every disk sync on the victims."""
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
     words = ("SLOW-SYNC", drill.sync_delay_ms, for_ms)
     return Switch({member.address: words for member in drill.victims if member.address}, fleet)
@@ -167,7 +167,7 @@ def fault_for(
     fault_command: str | None,
     heal_command: str | None,
 ) -> Fault:
-    """The way that this drill's fault is brought about. Raises UsageError when there is none."""
+    """The `Fault` for this drill. Raises UsageError if there is no way to inject it."""
     if (fault_command is None) != (heal_command is None):
         raise UsageError(
             "--fault-command and --heal-command belong together", "What is broken has to be repaired."

@@ -1,4 +1,4 @@
-"""Who tells the clients of a drill where to write: nodes of a cluster, or sentinels."""
+"""Where a drill's clients get their slot map: from cluster nodes, or from sentinels."""
 
 from __future__ import annotations
 
@@ -13,12 +13,14 @@ from gossip.slots import SLOT_COUNT
 from node.resp.client import Client
 
 Owners: TypeAlias = Sequence[tuple[int, int, Address]]
-"""First slot, last slot, and who serves them."""
+"""Ranges of slots: first slot, last slot, and the node that serves them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Guide:
-    """`ask` asks one of `places`; it returns nothing where nobody is known. Raises LinkError, ReplyError."""
+    """`ask` queries one of `places`; its result is empty if no owner is known. It raises LinkError,
+    ReplyError.
+    """
 
     places: tuple[Address, ...]
     credentials: Credentials
@@ -26,7 +28,7 @@ class Guide:
 
 
 def nodes_guide(nodes: Sequence[Address], credentials: Credentials) -> Guide:
-    """Every node of a cluster has the map."""
+    """A guide that asks any node of a cluster for the map."""
     return Guide(tuple(nodes), credentials, _cluster_slots)
 
 
@@ -41,7 +43,7 @@ async def _cluster_slots(client: Client, node: Address) -> Owners:
 
 
 def sentinels_guide(watch: Watch, name: str) -> Guide:
-    """One primary has everything."""
+    """A guide that asks sentinels; their primary owns all slots."""
 
     async def ask(client: Client, _sentinel: Address) -> Owners:
         match await client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):

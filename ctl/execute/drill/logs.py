@@ -1,4 +1,4 @@
-"""The logs of a local cluster's nodes during a drill, told in detail meanwhile."""
+"""Reads the logs of a local cluster's nodes during a drill, and raises their log level meanwhile."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from node.resp.client import LinkError, ReplyError
 
 
 class Logs:
-    """Reads what is written from now on. Suspicions are logged at level debug alone, so that is the level
-    until `restore`.
+    """Reads the log lines written from now on. Suspected failures are only logged at level debug, so the
+    nodes use that level until `restore`.
     """
 
     def __init__(self, cluster: LocalCluster, fleet: Fleet) -> None:
@@ -26,11 +26,11 @@ class Logs:
         }
 
     async def tell_more(self) -> None:
-        """Where CONFIG is refused, the level stays as it is."""
+        """Sets the log level to debug. A node that refuses CONFIG keeps its level."""
         await concurrently(partial(self._raise_level, node) for node in self._cluster.addresses)
 
     async def restore(self) -> None:
-        """The levels of before; a node that was restarted has its own."""
+        """Restores the previous log levels; a restarted node is already back at its own."""
         await concurrently(partial(self._set, node, level) for node, level in self._levels.items())
 
     def marks(self, names: Mapping[str, str], fault_at_s: float) -> list[Mark]:

@@ -1,10 +1,10 @@
-"""A drill from its first write to its report's data.
+"""Runs a drill, from the first write to the data for its report.
 
-    clients write → all shards answer → fault → (so long) → healed → all is well again → clients stop
+    clients write → all shards answer → fault → wait → heal → the cluster recovers → clients stop
     → every key is read → keys are deleted → logs are read
 
-Whatever happens after the fault began (an error, Ctrl-C, a signal that ends ctl), it is healed first, in a
-shield. A first Ctrl-C ends the fault early and the drill goes on to its report; a second one ends ctl.
+Once the fault has started, it is always healed first, under a shield, whatever happens (an error, Ctrl-C, a
+signal that ends ctl). The first Ctrl-C ends the fault early and still produces a report; a second ends ctl.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Terms:
-    """How the drill is to be run, whatever it is."""
+    """The settings that apply to every kind of drill."""
 
     credentials: Credentials
     cluster: LocalCluster | None
-    sentinels: tuple[Watch, SentinelSnapshot] | None  # of a primary that is in no cluster
+    sentinels: tuple[Watch, SentinelSnapshot] | None  # for a primary outside cluster mode
     commands: tuple[str | None, str | None]
     limits: Limits
     node_timeout_ms: int
@@ -68,7 +68,7 @@ class Terms:
 
 @dataclass
 class Course:
-    """What is noted on the way; times of trio's clock in seconds, `began_at_s` the time of day."""
+    """The timeline of a drill. Times are seconds of trio's clock; those named `…_at_s` are Unix time."""
 
     began_at_s: float = field(default_factory=time.time)
     fault_s: float = 0.0
@@ -186,7 +186,7 @@ class Run:
             await self._interrupted.wait()
 
     async def _break_it(self) -> None:
-        """Injects, and lets it last."""
+        """Injects the fault and waits for its duration."""
         drill = self._drill
         await self._fault.inject()
         if drill.kind == "partition":
@@ -209,7 +209,7 @@ class Run:
         self._course.healed_s = trio.current_time()
 
     async def _recover(self, timeout_s: float) -> None:
-        """All is well again, and every writer has a success. Raises CtlError."""
+        """Waits until the cluster is healthy and every writer has had a success. Raises CtlError."""
         since_s = trio.current_time()
         await self._until_well(timeout_s)
         wanted = len(self._groups) * len(self._shards)
@@ -231,7 +231,7 @@ class Run:
             )
 
     async def _heed_signals(self, everything: trio.CancelScope) -> None:
-        """The first asks for an early end; with the second, what can be cancelled is."""
+        """The first signal ends the drill early; the second cancels everything that is not shielded."""
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
             async for _ in signals:
                 if self._interrupted.is_set():
@@ -240,7 +240,7 @@ class Run:
                 self._on_event(Waiting("interrupted: healing first, then the report"))
 
     async def _poll(self, clients: trio.CancelScope) -> None:
-        """Looks at the nodes, for want of their logs, until the clients stop."""
+        """Polls the nodes until the clients stop; used when their logs are not available."""
         if self._terms.sentinels is not None:
             await self._poll_sentinels(*self._terms.sentinels, clients)
             return
@@ -283,7 +283,7 @@ class Run:
         elif terms.cluster is not None:
             restarter = OwnProcesses(terms.cluster, self._fleet)
         else:
-            # Says what is missing.
+            # Raises the UsageError that says which options are missing.
             return fault_for(self._drill, None, self._fleet, stop, start)
         return Rolling(
             self._drill.victims, self._addresses, restarter, self._fleet, self._note_step, self._interrupted
@@ -293,7 +293,7 @@ class Run:
         self._course.steps.append((trio.current_time(), node, text))
         self._on_event(Waiting(text))
 
-    # What it has shown
+    # The report
 
     def _report(self, final: dict[str, int | None]) -> Report:
         course, drill, terms, records = self._course, self._drill, self._terms, self._records

@@ -1,4 +1,4 @@
-"""A primary with its replicas and sentinels, as what a change is made to."""
+"""A primary with its replicas and sentinels, as the target of a change."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _NAMED = re.compile(r" name=sentinel-([0-9a-f]{8})-.* user=(\S+)")
 
 
 class WatchedDeployment(Deployment):
-    """`party` has connections to both kinds."""
+    """`party` has the connections to both servers and sentinels."""
 
     program = PROGRAM
 
@@ -44,10 +44,10 @@ class WatchedDeployment(Deployment):
         return self._party.sentinels if node in self._sentinels else self._party.servers
 
     async def look(self, _seeds: Iterable[Address], *, patience_s: float | None = None) -> WatchedSnapshot:  # noqa: ARG002
-        """All that the sentinels know. Raises CtlError."""
+        """A snapshot of everything that the sentinels know. Raises CtlError."""
         snapshot = await self._party.look()
         self._sentinels |= {view.address for view in snapshot.sentinels}
-        # The one that was named may go while others stay.
+        # Remember all sentinels: the one that the user named may go away.
         self._party.watch = replace(self._party.watch, sentinels=tuple(sorted(self._sentinels)))
         return WatchedSnapshot.of(snapshot)
 
@@ -58,7 +58,7 @@ class WatchedDeployment(Deployment):
         return ("SENTINEL", "FLUSHCONFIG") if node in self._sentinels else super().rewrite_command(node)
 
     async def save(self, node: Address) -> None:
-        """A sentinel has no CONFIG REWRITE, but one of its own."""
+        """A sentinel has no CONFIG REWRITE; it uses SENTINEL FLUSHCONFIG."""
         if node not in self._sentinels:
             await super().save(node)
             return
@@ -69,13 +69,13 @@ class WatchedDeployment(Deployment):
         except LinkError as error:
             raise UnreachableError(str(error)) from error
         if isinstance(users, ReplyError) and NO_ACL_FILE in users.text:
-            users = None  # they are in its configuration
+            users = None  # its users are in its configuration file
         for reply in (users, settings):
             if isinstance(reply, ReplyError):
                 raise refused(node, "to save its users and settings", reply)
 
     def lockable(self, snapshot: ClusterSnapshot) -> tuple[Address, ...]:
-        """Replicas, too: one of them may be the primary next."""
+        """Includes the replicas, since one of them may become the primary."""
         assert isinstance(snapshot, WatchedSnapshot)
         servers = snapshot.watched.servers.members
         return tuple(member.view.address for member in servers if member.view)
@@ -85,8 +85,8 @@ class WatchedDeployment(Deployment):
     async def renew_logins(
         self, snapshot: ClusterSnapshot, user: str, wanted: Collection[str], password: str | None
     ) -> str:
-        """One sentinel after the other: each ends its connections for that, and without one it may take the
-        primary for dead. So the next has its turn when the one before has spoken to the primary again.
+        """Updates one sentinel at a time. Each drops its connections to log in again, and meanwhile may think
+        that the primary is down. So the next waits until the previous one has reached the primary again.
         """
         assert isinstance(snapshot, WatchedSnapshot)
         name = snapshot.watched.name
@@ -114,7 +114,9 @@ class WatchedDeployment(Deployment):
         return ""
 
     async def _tell(self, sentinel: Address, name: str, password: str) -> bool:
-        """Whether it answers. It writes the password to its file by itself. Raises CtlError for a refusal."""
+        """Sets auth-pass, which the sentinel saves itself. False if it is unreachable; raises CtlError if it
+        refuses.
+        """
         try:
             await self._party.sentinels.call(sentinel, "SENTINEL", "SET", name, "auth-pass", password)
         except ReplyError as error:
@@ -124,7 +126,7 @@ class WatchedDeployment(Deployment):
         return True
 
     async def _is_back(self, sentinel: Address, name: str, since_s: float) -> bool:
-        """Whether the primary has answered it since then; it has a moment for that."""
+        """Whether the primary has answered the sentinel since `since_s`; waits briefly for that."""
         with trio.move_on_after(BACK_WITHIN_S):
             while True:
                 try:
@@ -139,7 +141,7 @@ class WatchedDeployment(Deployment):
         return False
 
     async def _logins(self, snapshot: WatchedSnapshot) -> dict[str, str]:
-        """As whom sentinels are logged in at the servers, by the beginning of their ids."""
+        """The user that each sentinel is logged in as on the servers, by the prefix of the sentinel's id."""
         found: dict[str, str] = {}
         for server in snapshot.watched.servers.views:
             try:

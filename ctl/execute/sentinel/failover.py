@@ -1,4 +1,4 @@
-"""Has sentinels put a replica in the primary's place, and measures what clients feel."""
+"""Makes sentinels promote a replica, and measures what clients see."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """What has come of it."""
+    """The result of a fail-over."""
 
     promoted: Address
     report: FailoverReport
 
 
 def best_leader(snapshot: SentinelSnapshot) -> SentinelView:
-    """The sentinel to ask: one of Shoal if there is one, since it has the primary hand over without loss."""
+    """The sentinel to ask: a Shoal one if possible, since it makes the primary hand over without loss."""
     watching = [view for view in snapshot.sentinels if view.primary]
     return next((view for view in watching if hands_over(view)), watching[0])
 
 
 def hands_over(view: SentinelView) -> bool:
-    """Whether an operator's fail-over of this sentinel loses nothing."""
+    """Whether a manual fail-over led by this sentinel loses no writes."""
     return view.info.get("server_name") == "shoal"
 
 
 async def fail_over(
     party: Party, snapshot: SentinelSnapshot, on_event: OnEvent, *, timeout_s: float
 ) -> Promotion:
-    """Returns when all sentinels and servers agree on the new primary and writes go through.
+    """Returns once all sentinels and servers agree on the new primary and writes succeed.
 
-    Raises CtlError when the sentinel refuses or the time is over.
+    Raises CtlError if the sentinel refuses or on a timeout.
     """
     members = (snapshot.primary, *(each for each in snapshot.replicas if each.reachable))
     probe = Probe(party.servers, members)
@@ -59,7 +59,7 @@ async def fail_over(
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         told = telling(group)
-        if isinstance(told, LinkError):  # the sentinel that was asked
+        if isinstance(told, LinkError):  # from the sentinel that was asked
             raise UnreachableError(str(told), "Ask again: another one may lead.") from None
         raise told from None
     return promotions[0]

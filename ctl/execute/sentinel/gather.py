@@ -1,4 +1,4 @@
-"""Asks sentinels and the servers that they watch: the only maker of a SentinelSnapshot."""
+"""Queries sentinels and the servers that they monitor. Only this module builds a `SentinelSnapshot`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ NOT_ONE = "is not a sentinel"
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """Which primary, and who watches it. `name` is None for the only one that they watch."""
+    """A primary and its sentinels. `name` may be None if they monitor only one primary."""
 
     sentinels: tuple[Address, ...]
     name: str | None
@@ -42,7 +42,7 @@ class Watch:
 
 @dataclass
 class Party:
-    """Connections to both kinds, for the length of a verb. Sentinels that are met on the way are kept."""
+    """Connections to servers and sentinels, open while a verb runs, including sentinels discovered later."""
 
     watch: Watch
     servers: Fleet
@@ -59,10 +59,10 @@ class Party:
         await self.sentinels.__aexit__(kind, error, trace)
 
     async def look(self) -> SentinelSnapshot:
-        """All sentinels that the known ones know, and all servers of the primary.
+        """Queries the known sentinels, all sentinels that they know, and all servers of the primary.
 
-        Raises UnreachableError when no sentinel or no server answers, CtlError when the primary is not one of
-        theirs.
+        Raises UnreachableError if no sentinel or no server answers, CtlError if the sentinels do not monitor
+        the primary.
         """
         views, silent = await self.look_at_sentinels()
         if not any(view.primary for view in views):
@@ -77,12 +77,12 @@ class Party:
         return SentinelSnapshot(self._name, views, silent, servers)
 
     async def look_at_sentinels(self) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:
-        """Of these alone: those that answer, and why others do not. Raises CtlError when none does."""
+        """The views of the reachable sentinels, and why others are not. Raises CtlError if none answers."""
         self._name = self._name or self.watch.name or await self._only_name()
         return await self._ask_sentinels(self._name)
 
     async def _only_name(self) -> str:
-        """Raises UsageError where there are several."""
+        """The name of the only monitored primary. Raises UsageError if there are several."""
         silent: dict[Address, str] = {}
         for address in self.watch.sentinels:
             try:
@@ -117,7 +117,7 @@ class Party:
         while wanted:
             asked |= wanted
             await concurrently(partial(one, address) for address in wanted)
-            # One that answered under one address is not asked again under the one that others know it by.
+            # A sentinel that has answered is not asked again under another address that its peers use.
             known = [peer for view in views.values() for peer in view.peers if peer.get("runid") not in views]
             wanted = {address_of(peer) for peer in known} - asked
         if not views:
@@ -142,8 +142,8 @@ class Party:
 
 
 async def info_of(servers: Fleet, address: Address) -> Fields:
-    """What a server tells of itself. One that loses the connection is asked once more: sentinels end all
-    connections of a server that they give another role. Raises LinkError, ReplyError.
+    """A server's INFO. Retries once after a lost connection, because sentinels close all of a server's
+    connections when they change its role. Raises LinkError, ReplyError.
     """
     try:
         told = await servers.call(address, "INFO")
@@ -153,7 +153,7 @@ async def info_of(servers: Fleet, address: Address) -> Fields:
 
 
 async def ask_sentinel(fleet: Fleet, address: Address, name: str) -> SentinelView:
-    """One sentinel's view. Raises LinkError, or ReplyError for what is not a sentinel or refuses us."""
+    """One sentinel's view. Raises LinkError, or ReplyError if the peer is not a sentinel or refuses us."""
     my_id, info, primary, replicas, peers, quorum = await fleet.pipeline(
         address,
         [
@@ -186,7 +186,7 @@ def reason_of(error: LinkError | ReplyError) -> str:
 
 
 def no_sentinel_answers(silent: dict[Address, str]) -> CtlError:
-    """The error for sentinels of which none is of use."""
+    """The error to raise when no sentinel is usable."""
     address, reason = min(silent.items())
     if reason == NOT_ONE:
         return UsageError(f"{address} {NOT_ONE}", "Give the address of a sentinel, port 26379 as a rule.")

@@ -1,4 +1,4 @@
-"""One more replica or sentinel, or one less."""
+"""Adds or removes a replica or a sentinel."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TAKEN = "Duplicate master name"
 
 
 def watching_of(snapshot: SentinelSnapshot) -> Watching:
-    """What the sentinels there are told, for one more."""
+    """The existing sentinels' settings for the primary, to give to a new sentinel."""
     told = next(view.primary for view in snapshot.sentinels if view.primary)
     assert snapshot.primary.address is not None, "sentinels know where it is"
     return Watching(
@@ -45,7 +45,7 @@ def watching_of(snapshot: SentinelSnapshot) -> Watching:
 async def start_one_more(
     cluster: LocalCluster, snapshot: SentinelSnapshot, *, is_sentinel: bool
 ) -> tuple[LocalCluster, Address]:
-    """A process of this machine. Raises CtlError when it does not start."""
+    """Starts a new local replica or sentinel. Raises CtlError if it does not start."""
     node = LocalNode(next_port(cluster, is_sentinel=is_sentinel), is_sentinel=is_sentinel)
     home, given = cluster.node_directory(node), cluster.credentials
     if not is_sentinel:
@@ -72,7 +72,7 @@ async def start_one_more(
 
 
 async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *, is_sentinel: bool) -> None:
-    """One that runs already. Raises CtlError when it refuses, or has something to lose."""
+    """Adds a replica or sentinel that is already running. Raises CtlError if it refuses or has data."""
     watching = watching_of(snapshot)
     if is_sentinel:
         fleet, commands = party.sentinels, _watch_commands(watching, party.watch.server_credentials.password)
@@ -98,12 +98,12 @@ async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *,
             raise UnreachableError(str(error)) from error
     if not is_sentinel:
         await _share_users(party.servers, snapshot, address)
-        # So that it is one after a restart too; a server without a file has nothing to rewrite.
+        # So that it stays a replica after a restart. A server without a file has nothing to rewrite.
         await fleet.pipeline(address, [("CONFIG", "REWRITE")])
 
 
 async def _told_already(party: Party, snapshot: SentinelSnapshot, address: Address) -> CtlError:
-    """The error for a sentinel that watches a primary of this name."""
+    """The error for a sentinel that already monitors a primary of this name."""
     there = await ask_sentinel(party.sentinels, address, snapshot.name)
     if there.sentinel_id in {view.sentinel_id for view in snapshot.sentinels}:
         return AlreadyThereError(f"{address} watches {snapshot.name} already")
@@ -114,7 +114,9 @@ async def _told_already(party: Party, snapshot: SentinelSnapshot, address: Addre
 
 
 async def _share_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> None:
-    """ACL users are not replicated: a replica that takes over would lock clients out. Those alike on all."""
+    """Copies the users that are identical on all servers. ACL users are not replicated, so the replica would
+    otherwise lock clients out when it takes over.
+    """
     servers = [member.view.address for member in snapshot.servers.members if member.view]
     users = await shared_users(fleet, servers)
     await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users)
@@ -145,7 +147,7 @@ def _watch_commands(watching: Watching, password: str | None) -> list[tuple[str,
 async def until_joined(
     party: Party, before: SentinelSnapshot, on_event: OnEvent, *, is_sentinel: bool, timeout_s: float
 ) -> SentinelSnapshot:
-    """Returns when all know the new one. Sentinels look for replicas every ten seconds."""
+    """Returns once all know the new replica or sentinel. Sentinels look for replicas every ten seconds."""
     title = "have all know it"
     on_event(StageStarted(title))
     began_s = trio.current_time()
@@ -161,7 +163,7 @@ async def until_joined(
 
 
 async def end_local(cluster: LocalCluster, leaver: Leaver) -> bool:
-    """Ends its process and removes its files; False when ctl has not started it. Raises CtlError."""
+    """Stops the leaver's process and removes its files; False if ctl did not start it. Raises CtlError."""
     if leaver.address not in cluster.addresses:
         return False
     await end_node(cluster, leaver.address.port, remove=True)
@@ -171,10 +173,10 @@ async def end_local(cluster: LocalCluster, leaver: Leaver) -> bool:
 async def forget(
     party: Party, snapshot: SentinelSnapshot, leaver: Leaver, on_event: OnEvent, *, timeout_s: float
 ) -> None:
-    """Has the sentinels forget one that is gone: they never do so by themselves.
+    """Makes the sentinels forget a removed replica or sentinel, which they never do by themselves.
 
-    One after the other, each when the one before has found all others again: a sentinel that was reset knows
-    nobody who could take over. Raises CtlError.
+    Resets one sentinel at a time and waits until it has rediscovered all the others, because a sentinel that
+    was just reset knows no replica to promote. Raises CtlError.
     """
     staying = [view.address for view in snapshot.sentinels if view.address != leaver.address]
     replicas = sum(each.reachable and each.address != leaver.address for each in snapshot.replicas)

@@ -1,4 +1,4 @@
-"""A local primary with replicas and sentinels: made and started, servers before sentinels."""
+"""Creates and starts a local primary with replicas and sentinels; servers start before sentinels."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from node.resp.client import LinkError, ReplyError
 
 @dataclass(frozen=True, slots=True)
 class SentinelSpec:
-    """What `ctl sentinel create` was asked for."""
+    """The options of `ctl sentinel create`."""
 
     directory: Path
     host: str
@@ -44,7 +44,7 @@ class SentinelSpec:
 
 
 def watch_of(cluster: LocalCluster) -> Watch:
-    """The primary of a local record."""
+    """The `Watch` for the primary in a local record."""
     seeds = tuple(cluster.address(node) for node in cluster.sentinels)
     return Watch(seeds, cluster.watched, cluster.credentials, cluster.sentinel_credentials)
 
@@ -52,7 +52,7 @@ def watch_of(cluster: LocalCluster) -> Watch:
 async def create_watched(
     spec: SentinelSpec, on_event: OnEvent, *, timeout_s: float
 ) -> tuple[LocalCluster, SentinelSnapshot]:
-    """Starts servers and sentinels. Raises CtlError; what holds when it is stopped half-way is as in
+    """Starts servers and sentinels. Raises CtlError. If it stops half-way, it cleans up as described in
     `ctl.execute.create`.
     """
     host = await ip_of(spec.host)
@@ -104,9 +104,9 @@ async def _start_all(
 async def start_watched(
     cluster: LocalCluster, nodes: Sequence[LocalNode], on_event: OnEvent, *, timeout_s: float
 ) -> tuple[LocalCluster, SentinelSnapshot]:
-    """Starts `nodes`, servers before sentinels; returns when all that run are one whole.
+    """Starts `nodes`, servers before sentinels; returns once all running nodes know each other and agree.
 
-    Raises CtlError when one ends, or the time is over; what was started keeps running then.
+    Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
     deadline_s = trio.current_time() + timeout_s
     try:
@@ -155,7 +155,7 @@ async def _launch(
 
 
 async def _until_followed(cluster: LocalCluster, fleet: Fleet, on_event: OnEvent) -> None:
-    """Every running replica whose primary runs has its data."""
+    """Waits until every running replica has synced with its primary, if that is running."""
     running = [cluster.address(node) for node in cluster.running if not node.is_sentinel]
     for address in running:
         while True:
@@ -171,5 +171,5 @@ async def _replication(fleet: Fleet, address: Address) -> dict[str, str]:
     try:
         reply = await fleet.call(address, "INFO", "replication")
     except (LinkError, ReplyError):
-        return {}  # what is wrong with it comes out when all are looked at
+        return {}  # the later check of all nodes reports what is wrong
     return parse_info(reply.decode()) if isinstance(reply, bytes) else {}

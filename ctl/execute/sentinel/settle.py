@@ -1,4 +1,4 @@
-"""Waits until servers and sentinels are one whole, telling what is missing."""
+"""Waits until servers and sentinels know each other and agree, and reports what is still missing."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ LOOK_EVERY_S = 0.1
 async def until_settled(
     party: Party, on_event: OnEvent, *, servers: int, sentinels: int, timeout_s: float
 ) -> SentinelSnapshot:
-    """Returns when `servers` replicate, and `sentinels` know each other, them and who the primary is.
+    """Waits until `servers` servers replicate, and `sentinels` sentinels know each other, the servers and
+    which one is the primary.
 
-    Raises CtlError saying what is missing when the time is over.
+    On a timeout, raises a CtlError that says what is missing.
     """
     said = "nobody answers"
     with trio.move_on_after(timeout_s):
