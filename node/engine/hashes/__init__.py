@@ -1,1 +1,1 @@
-"""Hashes: fields with values, each with a deadline of its own if it likes."""
+"""Hashes: fields with values. Each field may have its own deadline."""

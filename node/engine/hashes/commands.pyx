@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group hash on fields and their values. Those on times to live of fields are in expiry.pyx.
+"""Hash commands on fields and their values. Field expiry is in expiry.pyx.
 
-What replicas are told: HINCRBYFLOAT as the HSET of its outcome, everything else as it came.
+HINCRBYFLOAT is propagated as an HSET of its result, everything else unchanged.
 
 Source: the pages of these commands; t_hash.c of Redis 7.2 for the order of checks.
 """
@@ -34,25 +34,25 @@ from node.registry.spec import (
 
 
 cdef enum:
-    # What is replied of a field
+    # Which parts of a field go into the reply
     NAMES = 1
     TEXTS = 2
     BOTH = 3
-    PAIRS = 7  # both, in an array of their own
+    PAIRS = 7  # both, in a nested array
 
-    FEW = 64  # fields that are stored at one go
+    FEW = 64  # the most fields for which a new hash is built in one go
     FEW_BYTES = 4096
 
-    HIDDEN_MAX = 1000  # for each field that is not: where more are, drawing until one is found takes longer than going over all
+    HIDDEN_MAX = 1000  # hidden fields per visible one; above that, iterating is faster than random draws
 
-    REPEATS_MAX = 10000000  # elements that one reply repeats: a count of -9 * 10**18 is no reason to fall over
+    REPEATS_MAX = 10000000  # repeated elements per reply: a count of -9 * 10**18 must not crash the node
 
 
 # Setting
 
 
 cdef int _set(Request request, const char* wrong_count) noexcept nogil:
-    """Stores the fields of the request with their values; how many are new, REFUSED when the request is refused."""
+    """Stores the request's fields and values; returns how many are new, or REFUSED."""
     cdef Key key
     cdef int word, added = 0, pairs = request.count // 2 - 1, found
     cdef size_t longest = 0
@@ -71,7 +71,7 @@ cdef int _set(Request request, const char* wrong_count) noexcept nogil:
             longest = max(longest, request.sizes[word])
         create_hash(request, &key, longest, pairs)
     elif pairs > request.db.small.hash_entries and not is_big(key.record):
-        make_big(&key)  # very many are about to come
+        make_big(&key)  # more fields are coming than a small hash may hold
     due_ms = next_deadline(key.record)
     for word in range(2, request.count, 2):
         added += set_field(
@@ -92,7 +92,7 @@ cdef inline void _changed(Request request, Key* key) noexcept nogil:
 
 
 cdef bint _create_small(Request request, Key* key) noexcept nogil:
-    """Stores a new hash of few fields at one go; False, having done nothing, where that is not to be."""
+    """Builds a new hash of few fields in one go; False, with nothing done, if that is not possible."""
     cdef char[FEW_BYTES] value
     cdef char* end = value + COUNT_BYTES
     cdef size_t place, size, text_size
@@ -107,7 +107,7 @@ cdef bint _create_small(Request request, Key* key) noexcept nogil:
         if item_bytes(size) + item_bytes(text_size) > <size_t> (value + FEW_BYTES - end):
             return False
         if find_name(value + COUNT_BYTES, end, request.words[word], size, &place) != NULL:
-            return False  # it is there twice
+            return False  # a duplicate field
         end = write_item(write_item(end, request.words[word], size), request.words[word + 1], text_size)
     memcpy(value, &count, COUNT_BYTES)
     request.put(key, SMALL_HASH, value, end - value)
@@ -126,7 +126,7 @@ cdef int hmset(Request request) noexcept nogil:
 
 
 cdef void _store(Request request, Key* key, const char* text, size_t size) noexcept nogil:
-    """Gives the field at word 2 a value. It keeps its deadline."""
+    """Sets the value of the field in argument 2, keeping its deadline."""
     if key.record == NULL:
         create_hash(request, key, max(size, request.sizes[2]), 1)
     set_field(key, &request.db.small, request.words[2], request.sizes[2], text, size, True)
@@ -167,7 +167,7 @@ cdef int hdel(Request request) noexcept nogil:
     return request.reply_integer(removed)
 
 
-# Counting
+# Counters
 
 
 cdef int hincrby(Request request) noexcept nogil:
@@ -220,7 +220,7 @@ cdef int hincrbyfloat(Request request) noexcept nogil:
     request.retell_word(key.name, key.size)
     request.retell_word(request.words[2], request.sizes[2])
     request.retell_word(total, size)
-    if field.deadline_ms:  # which HSET takes away
+    if field.deadline_ms:  # HSET clears the deadline, so restore it
         retell_deadline(request, &key, field.deadline_ms, 1)
         request.retell_word(request.words[2], request.sizes[2])
     return request.reply_bulk(total, size)
@@ -230,7 +230,7 @@ cdef int hincrbyfloat(Request request) noexcept nogil:
 
 
 cdef inline bint _get(Request request, const Key* key, int word, int64_t hidden_ms, Field* field) noexcept nogil:
-    """The field that stands at `word`; False when it is not there, or hidden."""
+    """Looks up the field in argument `word`; False if it is missing or hidden."""
     return (
         key.record != NULL and find_field(key.record, request.words[word], request.sizes[word], field)
         and not 0 < field.deadline_ms <= hidden_ms
@@ -283,7 +283,7 @@ cdef int hstrlen(Request request) noexcept nogil:
 
 
 cdef inline Py_ssize_t _live_count(const Key* key, int64_t hidden_ms) noexcept nogil:
-    """How many fields there are that are not hidden."""
+    """The number of fields that are not hidden."""
     if key.record == NULL:
         return 0
     return hash_length(key.record) - (due_count(key.record, hidden_ms) if hidden_ms else 0)
@@ -307,7 +307,7 @@ cdef inline void _reply_field(Request request, const Field* field, int form) noe
 
 
 cdef void _reply_fields(Request request, const Key* key, int64_t hidden_ms, int form) noexcept nogil:
-    """All fields."""
+    """Replies with all fields."""
     cdef Cursor cursor
     cdef Field field
     if key.record != NULL:
@@ -427,7 +427,7 @@ cdef void _reply_record(Request request, const char* record, int form) noexcept 
 
 
 cdef void _reply_any(Request request, const Key* key, int64_t hidden_ms, size_t there, int64_t count, int form) noexcept nogil:
-    """So many times one of the `there` fields, each with the same chance."""
+    """Replies with `count` uniform draws from the `there` visible fields; repeats are possible."""
     cdef Cursor cursor
     cdef Field field
     cdef Field* fields
@@ -456,7 +456,7 @@ cdef void _reply_any(Request request, const Key* key, int64_t hidden_ms, size_t 
 
 
 cdef void _reply_sample(Request request, const Key* key, int64_t hidden_ms, size_t there, size_t count, int form) noexcept nogil:
-    """`count` different ones of the `there` fields, in their order: each is taken with the chance that as many are left."""
+    """Replies with `count` distinct fields out of `there`, in order: each has the chance needed / left."""
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, key.record, hidden_ms)
@@ -468,7 +468,7 @@ cdef void _reply_sample(Request request, const Key* key, int64_t hidden_ms, size
 
 
 cdef void _reply_different(Request request, const Key* key, size_t count, int form) noexcept nogil:
-    """`count` different fields, which are few of a big hash: those that come again are passed over."""
+    """Replies with `count` distinct fields, a small share of a big hash. Repeated draws are skipped."""
     cdef size_t room = 8, at
     cdef const char** drawn
     cdef const char* record

@@ -1,4 +1,4 @@
-"""What the commands of hashes share: see common.pyx."""
+"""Helpers shared by the hash commands: see common.pyx."""
 
 from libc.stdint cimport int64_t
 
@@ -14,6 +14,6 @@ cdef void retell_deadline(Request request, const Key* key, int64_t deadline_ms, 
 
 
 cdef inline void note_deadlines(Request request, Key* key, int64_t before_ms) noexcept nogil:
-    """To be called when fields have changed; `before_ms` is what `next_deadline` said before."""
+    """Call this after changing fields. `before_ms` is the result of `next_deadline` before the change."""
     if next_deadline(key.record) != before_ms:
         note_deadline(request, key, before_ms)

@@ -1,13 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of hashes share: the hash at a key, less the fields whose time is over.
+"""Helpers shared by the hash commands: looking up a hash without its expired fields.
 
-A primary removes such fields when a command comes upon their hash, and tells its replicas so, but a limited number at once: a
-million must not stop others. What is left is removed in the background, and hidden until then: a command that reads gets the time
-by which fields are hidden; for one that writes, all fields that its request names are removed first, however many others are left.
+A primary removes expired fields when a command accesses their hash, and propagates the removal. It removes
+only a limited number at once, so that a million expired fields do not stall other clients. The rest are
+removed in the background and hidden until then. A read command gets a time, and ignores fields that expire by
+then. For a write command, all expired fields that it names are removed first, however many others remain.
 
-A replica removes nothing by itself. It hides these fields from its clients, and from no command of its primary.
+A replica removes nothing itself. It hides expired fields from clients, but not from its primary's commands.
 
-`db.field_deadlines` says of each hash whose fields have deadlines when the first one is due, or a little earlier.
+For each hash with field deadlines, `db.field_deadlines` holds the earliest one, or a slightly earlier time.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -20,13 +21,13 @@ from node.engine.records cimport VALUE
 from node.engine.request cimport FOUND, MISSING, of_type
 
 cdef enum:
-    EXPIRED_AT_ONCE_MAX = 1000  # fields that a command removes because their time is over
+    EXPIRED_AT_ONCE_MAX = 1000  # expired fields that one command removes
 
 cdef const char* NO_FIELDS = b"\0\0\0\0"
 
 
 cdef int read_hash(Request request, Key* key, int word, int64_t* hidden_ms) noexcept nogil:
-    """The hash whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type.
+    """Looks up the hash in argument `word` for reading: FOUND, MISSING, or REFUSED for another type.
 
     Fields that expire by `hidden_ms` are hidden from the command; 0: there are none.
     """
@@ -36,7 +37,7 @@ cdef int read_hash(Request request, Key* key, int word, int64_t* hidden_ms) noex
 
 
 cdef int find_hash(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss. Fields that the request names are not hidden."""
+    """Like `read_hash`, for write commands: counts no hit or miss. The request's fields are never hidden."""
     request.find(key, word)
     return _live(request, key, word, NULL)
 
@@ -49,7 +50,7 @@ cdef inline int _live(Request request, Key* key, int word, int64_t* hidden_ms) n
 
 
 cdef int _expire(Request request, Key* key, int word, int64_t* hidden_ms) noexcept nogil:
-    """Removes fields whose time is over; MISSING when the key has gone with them."""
+    """Removes expired fields; returns MISSING if that removed the key too."""
     cdef int at
     with gil:
         named = ()
@@ -69,7 +70,7 @@ cdef int _expire(Request request, Key* key, int word, int64_t* hidden_ms) noexce
 
 
 cdef void create_hash(Request request, Key* key, size_t longest, int64_t count) noexcept nogil:
-    """Stores an empty hash for a key that is not there, in the form that so many fields, one string so long, begin with."""
+    """Stores an empty hash at a missing key, encoded for `count` fields and strings up to `longest` bytes."""
     cdef BigHash* hash
     if <int64_t> longest <= request.db.small.hash_value and count <= request.db.small.hash_entries:
         request.put(key, SMALL_HASH, NO_FIELDS, COUNT_BYTES)
@@ -85,7 +86,7 @@ cdef void drop_if_empty(Request request, Key* key) noexcept nogil:
 
 
 cdef void note_deadline(Request request, Key* key, int64_t before_ms) noexcept nogil:
-    """Notes when the hash is to be looked at in the background."""
+    """Updates the time at which background expiry visits the hash."""
     cdef int64_t due_ms = next_deadline(key.record)
     if due_ms and (not before_ms or due_ms < before_ms):
         put_deadline(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
@@ -94,7 +95,7 @@ cdef void note_deadline(Request request, Key* key, int64_t before_ms) noexcept n
 
 
 cdef void retell_deadline(Request request, const Key* key, int64_t deadline_ms, int count) noexcept nogil:
-    """Begins the HPEXPIREAT of so many fields, whose names are to follow."""
+    """Starts propagating an HPEXPIREAT for `count` fields; the caller adds their names."""
     cdef char[20] digits
     request.retell(5 + count)
     request.retell_word(b"HPEXPIREAT", 10)

@@ -1,15 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group hash about times to live of fields.
+"""Hash commands for the times to live of fields.
 
-Each names its fields after the word FIELDS and their number, and answers with an element for each.
+Each takes FIELDS, a count and the fields, and replies with one element per field.
 
-What replicas are told: of the fields that got a deadline HPEXPIREAT without the condition, of those that were removed HDEL, of those
-that lost their deadline by HGETEX HPERSIST; of HSETEX, which not all of them know, the HSET before that.
+Propagation: fields that got a deadline as HPEXPIREAT without the condition, removed fields as HDEL, and
+deadlines cleared by HGETEX as HPERSIST. Not all replicas know HSETEX, so it becomes HSET followed by these.
 
-Redis 8 and Valkey 9 differ in details of HSETEX and HGETEX. Options may stand on either side of the fields, as in Redis, whose errors
-these are; HSETEX has Valkey's conditions on the key, too.
+Redis 8 and Valkey 9 differ in details of HSETEX and HGETEX. As in Redis, options may come before or after the
+fields, and the errors are Redis's. HSETEX also accepts Valkey's conditions on the key.
 
-Source: the pages of these commands; t_hash.c of Redis 7.4, where most of them are since.
+Source: the pages of these commands; t_hash.c of Redis 7.4, which introduced most of them.
 """
 
 from libc.stdint cimport INT32_MAX, int64_t
@@ -29,7 +29,7 @@ from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, READONLY, RO, RW, 
 
 
 cdef enum:
-    DEADLINE_MAX_MS = 0x3FFFFFFFFFFF  # it has 48 bits; the two highest are left for what may come, in Redis too
+    DEADLINE_MAX_MS = 0x3FFFFFFFFFFF  # 48 bits, of which the two highest are reserved, as in Redis
     ON_STACK = 64
 
     # Conditions on a field's old deadline
@@ -39,8 +39,8 @@ cdef enum:
     GT
     LT
 
-    # What becomes of deadlines
-    GONE  # as the command has it without an option
+    # What happens to deadlines
+    GONE  # cleared: HSETEX's default, and HGETEX's PERSIST
     KEPT
     GIVEN
 
@@ -51,7 +51,7 @@ cdef enum:
 cdef bint _deadline(
     Request request, int word, int64_t unit_ms, bint from_now, const char* invalid, int64_t* deadline_ms
 ) noexcept nogil:
-    """The Unix time that the amount at `word` stands for; False when the request is refused for it."""
+    """Converts the time in argument `word` to Unix milliseconds; False if the request is refused."""
     cdef int64_t base_ms = request.now_ms if from_now else 0
     if not request.integer(word, deadline_ms):
         return False
@@ -66,7 +66,7 @@ cdef bint _deadline(
 
 
 cdef int _fields(Request request, int word, const char* not_positive) noexcept nogil:
-    """Where the fields begin that FIELDS at `word` and their number announce; 0 when the request is refused."""
+    """Parses FIELDS and the count at argument `word`; returns the first field's index, 0 if refused."""
     cdef int64_t count
     if not request.is_word(word, b"fields"):
         request.refuse(b"ERR Mandatory argument FIELDS is missing or not at the right position")
@@ -80,7 +80,7 @@ cdef int _fields(Request request, int word, const char* not_positive) noexcept n
 
 
 cdef int _reply_each(Request request, int count, int64_t value) noexcept nogil:
-    """The same number for each field."""
+    """Replies with the same number for each field."""
     cdef int _
     request.reply_length(c"*", count)
     for _ in range(count):
@@ -88,10 +88,10 @@ cdef int _reply_each(Request request, int count, int64_t value) noexcept nogil:
     return 0
 
 
-# What was done to fields
+# Recording changes to fields
 
 
-cdef struct Chosen:  # words of the request: fields that were changed
+cdef struct Chosen:  # argument indexes of the fields that were changed
     int* words
     int count
     int[ON_STACK] on_stack
@@ -127,7 +127,7 @@ cdef void _end(Chosen* chosen) noexcept nogil:
 
 
 cdef void _note_removed(Request request, Key* key, const Chosen* chosen) noexcept nogil:
-    """Tells of fields that were removed."""
+    """Notifies and propagates the removal of fields."""
     request.retell(2 + chosen.count)
     request.retell_word(b"HDEL", 4)
     request.retell_word(key.name, key.size)
@@ -137,7 +137,7 @@ cdef void _note_removed(Request request, Key* key, const Chosen* chosen) noexcep
 
 
 cdef void _note_given(Request request, Key* key, const Chosen* chosen, int64_t deadline_ms, bint is_over) noexcept nogil:
-    """Tells of fields that were given a deadline, or removed because it is over."""
+    """Notifies and propagates the fields' new deadline, or their removal if it has passed."""
     if is_over:
         _note_removed(request, key, chosen)
         return
@@ -147,14 +147,14 @@ cdef void _note_given(Request request, Key* key, const Chosen* chosen, int64_t d
 
 
 cdef inline void _give(Request request, Key* key, int word, int64_t deadline_ms, bint is_over) noexcept nogil:
-    """Gives the field at `word`, which is there, a deadline; it goes where that is over."""
+    """Sets the deadline of the existing field in argument `word`, or removes the field if `is_over`."""
     if is_over:
         remove_field(key, request.words[word], request.sizes[word])
     else:
         set_field_deadline(key, request.words[word], request.sizes[word], max(deadline_ms, 1))
 
 
-# HEXPIRE and its relatives
+# The HEXPIRE family
 
 
 cdef int _condition(Request request, int word) noexcept nogil:
@@ -168,7 +168,7 @@ cdef int _condition(Request request, int word) noexcept nogil:
 
 
 cdef bint _allows(int condition, int64_t old_ms, int64_t new_ms) noexcept nogil:
-    """Whether a deadline may take the place of another; no deadline is later than any."""
+    """Whether the condition allows the new deadline. No deadline counts as later than any."""
     if not old_ms:
         return condition in (ANY, NX, LT)
     if condition == NX:
@@ -260,7 +260,7 @@ cdef int hpersist(Request request) noexcept nogil:
     return 0
 
 
-# HTTL and its relatives
+# The HTTL family
 
 
 cdef int _time_left(Request request, int64_t unit_ms, bint from_now) noexcept nogil:
@@ -309,21 +309,21 @@ cdef int hpexpiretime(Request request) noexcept nogil:
 
 
 cdef struct Options:
-    int first, count  # words: fields, of HSETEX each with its value behind it
+    int first, count  # the range of arguments with the fields (for HSETEX, fields and values)
     int deadlines  # GONE, KEPT or GIVEN
     int64_t deadline_ms
     int key, fields  # ANY, NX or XX
 
 
 cdef int _unit(Request request, int word, int64_t* unit_ms, bint* from_now) noexcept nogil:
-    """Whether the word announces a deadline."""
+    """Whether argument `word` is EX, PX, EXAT or PXAT."""
     unit_ms[0] = 1000 if request.is_word(word, b"ex") or request.is_word(word, b"exat") else 1
     from_now[0] = request.sizes[word] == 2
     return unit_ms[0] == 1000 or request.is_word(word, b"px") or request.is_word(word, b"pxat")
 
 
 cdef bint _read_options(Request request, int step, const char* invalid, Options* options) noexcept nogil:
-    """The words behind the key, of which `step` belong to each field: 2 for HSETEX; False when the request is refused."""
+    """Parses the arguments after the key, `step` per field (2 for HSETEX); False if refused."""
     cdef int word = 2
     cdef int64_t unit_ms, count
     cdef bint from_now, sets = step == 2
@@ -438,7 +438,7 @@ cdef int hsetex(Request request) noexcept nogil:
         return request.reply_integer(1)
     for word in range(options.first, options.first + options.count, 2):
         find_field(key.record, request.words[word], request.sizes[word], &field)
-        if field.deadline_ms:  # which HSET takes away
+        if field.deadline_ms:  # HSET clears the deadline, so restore it
             retell_deadline(request, &key, field.deadline_ms, 1)
             request.retell_word(field.name, field.name_size)
     note_deadlines(request, &key, due_ms)
@@ -482,7 +482,7 @@ cdef int hgetex(Request request) noexcept nogil:
 
 
 cdef void _note_persisted(Request request, Key* key, const Chosen* chosen) noexcept nogil:
-    """Tells of fields that lost their deadline."""
+    """Notifies and propagates that fields lost their deadline."""
     cdef char[20] digits
     request.retell(4 + chosen.count)
     request.retell_word(b"HPERSIST", 8)

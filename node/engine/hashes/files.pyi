@@ -1,1 +1,1 @@
-"""The type in RDB files; whoever imports it can read them."""
+"""Hashes in RDB files. Importing this module registers their loaders."""

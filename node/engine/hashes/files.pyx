@@ -1,9 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Hashes in RDB files: fields with their values, one by one or packed.
 
-Where fields have deadlines, Redis and Valkey differ. In Redis's form the earliest deadline comes first. Then each field has its own in
-front of it, counted from one less than the earliest, 0 for none; a packed one has it behind the value, as it is. In Valkey's form each
-has it behind its value, -1 for none. Who can read neither gets the fields alone.
+Redis and Valkey store field deadlines differently. Redis writes the earliest deadline first. Each field is
+then preceded by its own deadline, as an offset from the earliest minus one, 0 for none; in a packed hash the
+absolute deadline follows the value instead. Valkey writes each deadline after its value, -1 for none. A
+reader that knows neither format gets the fields without deadlines.
 
 Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """
@@ -37,8 +38,8 @@ cdef enum:
     HASH_ZIPMAP = 9
     HASH_ZIPLIST = 13
     HASH_LISTPACK = 16
-    EARLY_TIMED_HASH = 22  # of a pre-release: deadlines count from 0
-    EARLY_TIMED_LISTPACK = 23  # the same without the earliest one
+    EARLY_TIMED_HASH = 22  # from a pre-release: deadlines count from 0
+    EARLY_TIMED_LISTPACK = 23  # from a pre-release: without the earliest deadline
     TIMED_HASH = 24
     TIMED_LISTPACK = 25
     VALKEY_HASH = VALKEYS | 22
@@ -50,7 +51,7 @@ cdef enum:
 
 
 cdef int _earlier(const void* one, const void* other) noexcept nogil:
-    """Fields that expire first come first, and those that never do last."""
+    """Orders fields by deadline; fields without one come last."""
     cdef uint64_t first = (<const Field*> one).deadline_ms - 1, second = (<const Field*> other).deadline_ms - 1
     if first == second:
         return -1 if (<const Field*> one).name < (<const Field*> other).name else 1
@@ -75,7 +76,7 @@ cdef void _save_packed_by_time(const char* record, Saving* to) noexcept nogil:
     open_cursor(&cursor, record, 0)
     for rank in range(count):
         next_field(&cursor, &fields[rank])
-    qsort(fields, count, sizeof(Field), _earlier)  # Redis looks for what is due from the front on
+    qsort(fields, count, sizeof(Field), _earlier)  # Redis looks for expired fields from the front
     begin_listpack(&to.pack)
     for rank in range(count):
         put_entry(&to.pack, fields[rank].name, fields[rank].name_size)
@@ -86,7 +87,7 @@ cdef void _save_packed_by_time(const char* record, Saving* to) noexcept nogil:
 
 
 cdef void _save_fields(const char* record, Saving* to, int code, int64_t earliest_ms) noexcept nogil:
-    """Those from where `to` stands on."""
+    """Writes fields, resuming at the position saved in `to`."""
     cdef Py_ssize_t left = STEP_ELEMENTS if to.in_steps else hash_length(record)
     cdef Cursor cursor
     cdef Field field
@@ -158,7 +159,7 @@ cdef bint _check_deadline(Input* data, Field* field, int64_t deadline_ms) noexce
 
 
 cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Field* field, Text* name, Text* text) noexcept nogil:
-    """False at the end, and where `data` tells why there is none."""
+    """Reads the next field; False at the end, or on an error that `data` records."""
     cdef uint64_t after
     cdef int64_t deadline_ms
     cdef Text deadline
@@ -190,7 +191,7 @@ cdef inline void _note_deadline(Loaded* value, int64_t deadline_ms) noexcept nog
 
 
 cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
-    """False for a hash that is none, as `data` tells, or too big for a record."""
+    """False if the hash is invalid or incomplete (see `data`), or too big for a record."""
     cdef Field field
     cdef Text name, text
     cdef uint32_t count = 0
@@ -221,7 +222,7 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
 
 
 cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noexcept nogil:
-    """Reads on, to the end or for a step."""
+    """Continues reading, to the end or for one step."""
     cdef BigHash* hash = <BigHash*> value.draft
     cdef uint64_t stop = 2 * STEP_ELEMENTS if value.in_steps and fields.form == ONE_BY_ONE else NOT_TOLD
     cdef Field field

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Hashes for Python code, which reads them to write files, to tell of them, and makes them from files; and how fields run out."""
+"""Hashes for Python code, which saves, inspects and loads them. Also the removal of expired fields."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
@@ -23,9 +23,9 @@ cdef enum:
 
 
 cdef class Steps:
-    """Goes over a hash in steps, each a list of some hundred fields: name, value and deadline (0: none).
+    """Iterates over a hash in steps, each a list of a few hundred (name, value, deadline or 0) tuples.
 
-    Raises RuntimeError when the number of fields has changed meanwhile, or a small hash in any way.
+    Raises RuntimeError if the number of fields changes during iteration, or a small hash changes at all.
     """
 
     cdef Hash _hash
@@ -52,11 +52,11 @@ cdef class Steps:
 
 
 cdef class Hash(Held):
-    """Fields with values. Where a method takes a time, it does not see the fields that have expired by then."""
+    """Fields with values. A method that takes a time ignores fields that have expired by then."""
 
     @classmethod
     def from_pairs(cls, pairs, limits):
-        """A hash of these, in the most compact encoding allowed; the last value of a field counts."""
+        """A hash of these pairs, in the most compact encoding allowed. A field's last value wins."""
         cdef Hash made = Hash()
         made.record = new_record(NULL, 0, SMALL_HASH, b"\0\0\0\0", COUNT_BYTES, 0, NULL)
         made.set_many(pairs, limits)
@@ -65,7 +65,7 @@ cdef class Hash(Held):
     # Reading
 
     def steps(self, int64_t now_ms=0):
-        """All fields, some hundred at a time: see Steps."""
+        """All fields, a few hundred at a time: see Steps."""
         cdef Steps walk = Steps()
         walk._hash, walk._record, walk._count = self, self.record, hash_length(self.record)
         open_cursor(&walk._cursor, self.record, now_ms)
@@ -101,14 +101,14 @@ cdef class Hash(Held):
     # Writing
 
     cdef Key _key(self, uint64_t* entry):
-        """The hash as a handler has it, whose record stands at `entry`."""
+        """A `Key` for this hash, as handlers use it, with `entry` as its table entry."""
         cdef Key key
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key
 
     def set_many(self, pairs not None, limits):
-        """Gives fields values; those that had deadlines lose them."""
+        """Sets the values of fields and clears their deadlines."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         cdef Limits small = limits_of(limits)
@@ -123,7 +123,7 @@ cdef class Hash(Held):
         self.record = key.record
 
     def set_deadline(self, bytes field not None, int64_t deadline_ms):
-        """The field must exist; Unix milliseconds, above 0."""
+        """Sets the deadline of an existing field, in Unix milliseconds above 0."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         cdef Field found
@@ -145,9 +145,9 @@ cdef class Hash(Held):
 
 
 def take_due(Partition partition not None, bytes name not None, int64_t now_ms, Py_ssize_t limit, named=()):
-    """Removes fields of the hash at a key whose time is over: those among `named`, and up to `limit` others.
+    """Removes expired fields from the hash at a key: those in `named`, and up to `limit` others.
 
-    Returns the fields; the hash may be empty then. Raises KeyError when there is none.
+    Returns the removed fields; the hash may be left empty. Raises KeyError if the key holds no hash.
     """
     cdef Key key
     cdef Field field

@@ -14,7 +14,7 @@ from node.engine.values cimport Type, Value
 from node.engine.ranking cimport Ranking, entries_of
 
 cdef enum:
-    SMALL_HASH = PACKED | 64  # kind and type of a record that has a small one
+    SMALL_HASH = PACKED | 64  # kind and type bits of a record with a small hash
 
     COUNT_BYTES = 4
     DEADLINE_BYTES = 8
@@ -24,7 +24,7 @@ cdef enum:
 cdef struct BigHash:
     Value head
     Table table  # fields to strings; the record of a field that expires is TIMED
-    Ranking expiring  # those, by deadline
+    Ranking expiring  # the fields that expire, by deadline
 
 
 cdef struct Field:
@@ -35,9 +35,9 @@ cdef struct Field:
     int64_t deadline_ms  # Unix time, 0: none
 
 
-cdef struct Cursor:  # goes over fields
-    int64_t hidden_ms  # fields that expire by then are passed over; 0: none is
-    const Table* table  # NULL: of a small hash
+cdef struct Cursor:  # iterates over fields
+    int64_t hidden_ms  # fields that expire by this time are skipped; 0: skip none
+    const Table* table  # NULL for a small hash
     size_t bucket, place
     const char* item
     const char* end
@@ -59,7 +59,7 @@ cdef inline BigHash* big_hash(const char* record) noexcept nogil:
 
 
 cdef inline uint32_t count_word(const char* record) noexcept nogil:
-    """How many fields there are, with HAS_DEADLINES."""
+    """The number of fields, including the HAS_DEADLINES flag."""
     cdef uint32_t count
     memcpy(&count, value_of(record), COUNT_BYTES)
     return count
@@ -78,7 +78,7 @@ cdef inline const char* first_item(const char* record) noexcept nogil:
 
 
 cdef inline const char* items_end(const char* record) noexcept nogil:
-    """Where the last value ends, and the deadlines begin if there are any."""
+    """The end of the last value. The deadlines, if any, start there."""
     cdef const char* end = value_of(record) + value_bytes(record)
     return end - DEADLINE_BYTES * (small_count(record) + 1) if has_small_deadlines(record) else end
 
@@ -90,13 +90,13 @@ cdef inline int64_t deadline_at(const char* deadlines, size_t place) noexcept no
 
 
 cdef inline const char* find_name(const char* item, const char* end, const char* name, size_t size, size_t* place) noexcept nogil:
-    """Where a field begins among those up to `end`, NULL when it is not there; `place` tells how many stand before it."""
+    """The item of the field `name` before `end`, or NULL. Sets `place` to the field's index."""
     cdef size_t before = 0, found_size
     cdef const char* found
     cdef const char* behind
     if 0 < size < LONG_ITEM:
         while item < end:
-            # Fields of one hash often begin alike.
+            # Compare the last byte first: fields of one hash often share a prefix.
             if <unsigned char> item[0] == size and item[size] == name[size - 1] and memcmp(item + 1, name, size - 1) == 0:
                 place[0] = before
                 return item
@@ -117,19 +117,19 @@ cdef inline const char* find_name(const char* item, const char* end, const char*
 
 
 cdef inline Py_ssize_t hash_length(const char* record) noexcept nogil:
-    """How many fields there are, those included whose time is over."""
+    """The number of fields, including expired ones."""
     return big_hash(record).table.count if is_big(record) else <Py_ssize_t> small_count(record)
 
 
 cdef inline int64_t next_deadline(const char* record) noexcept nogil:
-    """The earliest deadline of a field, 0 without any."""
+    """The earliest deadline of any field, 0 if there is none."""
     if is_big(record):
         return <int64_t> entries_of(&big_hash(record).expiring.chunks[0])[0].score if big_hash(record).expiring.count else 0
     return deadline_at(value_of(record) + value_bytes(record) - DEADLINE_BYTES, 0) if has_small_deadlines(record) else 0
 
 
 cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
-    """The field at the cursor, which moves on; False at the end."""
+    """Reads the next field and advances the cursor; False at the end."""
     cdef const char* record
     while True:
         field.deadline_ms = 0

@@ -1,16 +1,18 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Hashes: fields with values, each of which may have a deadline.
 
-A small one is in its record:
+A small hash is stored in its record:
 
     count       4 bytes; the highest bit says that there are deadlines
-    fields      one behind the other (items.pxd), each with its value behind it, in the order in which they came
-    deadlines   only where a field has one: 8 bytes for each field, 0 for none, and the earliest of them at the end
+    fields      in insertion order (items.pxd), each followed by its value
+    deadlines   only if some field has one: 8 bytes per field, 0 for none, then the earliest of them
 
-A big one has a table, whose records know their deadlines, and a ranking of those that have one. It never becomes small again, as
-in Redis, whose limits hold here: OBJECT ENCODING answers listpack, listpackex (with deadlines) and hashtable.
+A big hash has a table, whose records hold the deadlines, and a ranking of the fields that have one. As in
+Redis, it never becomes small again. The limits are Redis's too: OBJECT ENCODING reports listpack, listpackex
+(with deadlines) or hashtable.
 
-A field whose time is over is there until it is removed. Who reads passes the time by which fields are hidden: see common.pyx.
+An expired field stays until it is removed. Readers pass a time, and fields that expire by then are hidden:
+see common.pyx.
 
 Source: the pages of the hash commands; t_hash.c of Redis 7.2 for when encodings change.
 """
@@ -50,7 +52,7 @@ cdef void open_cursor(Cursor* cursor, const char* record, int64_t hidden_ms) noe
 
 
 cdef bint find_field(const char* record, const char* name, size_t size, Field* field) noexcept nogil:
-    """The value of a field, and its deadline; False when it is not there."""
+    """Looks up a field's value and deadline; False if the field is missing."""
     cdef uint64_t* entry
     cdef const char* item
     cdef const char* end
@@ -79,7 +81,7 @@ cdef inline void _read(const char* record, Field* field) noexcept nogil:
 
 
 cdef size_t due_count(const char* record, int64_t now_ms) noexcept nogil:
-    """How many fields there are whose time is over."""
+    """The number of expired fields."""
     cdef const char* deadlines
     cdef size_t place, count = 0
     if is_big(record):
@@ -92,7 +94,7 @@ cdef size_t due_count(const char* record, int64_t now_ms) noexcept nogil:
 
 
 cdef bint next_due(const char* record, int64_t now_ms, Field* field) noexcept nogil:
-    """One of the fields whose time is over, the earliest of a big hash; False when there is none."""
+    """Finds an expired field (in a big hash, the earliest); False if there is none."""
     cdef Cursor cursor
     if not 0 < next_deadline(record) <= now_ms:
         return False
@@ -110,7 +112,7 @@ cdef bint next_due(const char* record, int64_t now_ms, Field* field) noexcept no
 
 
 cdef void _stretch(Key* key, const char* at, size_t gone, size_t more) noexcept nogil:
-    """Makes room for `more` bytes in place of the `gone` ones at a place of the value."""
+    """Replaces `gone` bytes of the value at `at` with space for `more` bytes."""
     key.record = stretched_record(key.record, at - value_of(key.record), gone, more)
     put_back(key.entry, key.record)
 
@@ -121,7 +123,7 @@ cdef inline void _set_count(char* record, size_t count, bint has_deadlines) noex
 
 
 cdef void _time_small(Key* key, size_t place, int64_t deadline_ms) noexcept nogil:
-    """Gives a field a deadline, 0 for none. Where no other has one either, there is no room for them."""
+    """Sets a field's deadline, 0 for none. The array of deadlines exists only while some field has one."""
     cdef size_t count = small_count(key.record), other, end
     cdef int64_t found, old, earliest
     cdef char* deadlines
@@ -151,7 +153,7 @@ cdef void _time_small(Key* key, size_t place, int64_t deadline_ms) noexcept nogi
 
 
 cdef void _add_small(Key* key, const char* name, size_t size, const char* text, size_t text_size) noexcept nogil:
-    """Puts in a field that is not there, behind all others."""
+    """Appends a field that is not yet present."""
     cdef size_t count = small_count(key.record), more = item_bytes(size) + item_bytes(text_size)
     cdef const char* end = items_end(key.record)
     cdef size_t place = end - value_of(key.record)
@@ -167,7 +169,7 @@ cdef void _add_small(Key* key, const char* name, size_t size, const char* text, 
 
 
 cdef void _remove_small(Key* key, const char* item, size_t place) noexcept nogil:
-    """Removes the field at `item`, before which there are `place` others."""
+    """Removes the field at `item`, whose index is `place`."""
     cdef size_t start = item - value_of(key.record), count
     if has_small_deadlines(key.record):
         _time_small(key, place, 0)
@@ -185,9 +187,9 @@ cdef void _remove_small(Key* key, const char* item, size_t place) noexcept nogil
 cdef bint set_field(
     Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_deadline
 ) noexcept nogil:
-    """Gives a field a value, which takes its deadline unless it keeps that; whether the field is new.
+    """Sets a field's value, and clears its deadline unless `keeps_deadline`. Returns whether it is new.
 
-    The hash becomes a big one beyond the limits.
+    A hash that exceeds the limits becomes a big one.
     """
     cdef const char* item
     cdef const char* old
@@ -232,7 +234,7 @@ cdef bint _set_big(
 
 
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
-    """False when it is not there. `name` may be the hash's own."""
+    """False if the field is missing. `name` may point into the hash."""
     cdef size_t place
     cdef const char* item
     cdef uint64_t hashed
@@ -255,7 +257,7 @@ cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
 
 
 cdef void set_field_deadline(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil:
-    """Gives a field that is there a deadline; 0 takes it away."""
+    """Sets the deadline of an existing field; 0 removes the deadline."""
     cdef size_t place
     cdef uint64_t* entry
     cdef char* record
@@ -278,7 +280,7 @@ cdef void set_field_deadline(Key* key, const char* name, size_t size, int64_t de
 
 
 cdef void make_big(Key* key) noexcept nogil:
-    """Gives a small hash a table."""
+    """Converts a small hash to a big one."""
     cdef BigHash* hash = new_hash()
     cdef Cursor cursor
     cdef Field field
@@ -295,7 +297,7 @@ cdef void make_big(Key* key) noexcept nogil:
 
 
 cdef BigHash* new_hash() noexcept nogil:
-    """An empty one, with one owner."""
+    """An empty big hash with one owner."""
     cdef BigHash* hash = <BigHash*> allocate(sizeof(BigHash))
     hash.head.type, hash.head.owners = &hash_type, 1
     open_table(&hash.table)
@@ -304,7 +306,7 @@ cdef BigHash* new_hash() noexcept nogil:
 
 
 cdef bint put_new_field(BigHash* hash, const Field* field) noexcept nogil:
-    """Puts a field with its deadline into the table alone; False, having done nothing, when it is there."""
+    """Adds a field and its deadline to the table, but not to the ranking. False, unchanged, if it exists."""
     cdef uint64_t hashed = hash_of(field.name, field.name_size)
     if find(&hash.table, field.name, field.name_size, hashed) != NULL:
         return False
@@ -315,7 +317,7 @@ cdef bint put_new_field(BigHash* hash, const Field* field) noexcept nogil:
 
 
 cdef void order_deadlines(BigHash* hash) noexcept nogil:
-    """Ranks the fields that expire, which are in the table alone."""
+    """Builds the ranking of expiring fields, which so far are only in the table."""
     cdef Entry* entries = <Entry*> allocate(max(hash.table.count, 1) * sizeof(Entry))
     cdef size_t bucket = 0, place = 0
     cdef Py_ssize_t count = 0

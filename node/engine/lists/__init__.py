@@ -1,1 +1,1 @@
-"""Lists: strings in a row, quick at both ends and found by their place."""
+"""Lists: sequences of strings, with fast access at both ends and lookup by index."""

@@ -1,4 +1,4 @@
-"""Lists of very many strings: see chunks.pyx."""
+"""The chunks of big lists: see chunks.pyx."""
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
@@ -6,23 +6,23 @@ from node.engine.lists.runs cimport Item, Run
 from node.engine.values cimport Value
 
 
-cdef struct Chunk:  # some strings of a list
-    char* memory  # room for their sizes, then for their text
-    int64_t number  # of the first: those of a list go on by one, from any beginning
-    uint32_t room, start, end  # for text; where it stands there
-    uint8_t places, first, count  # for sizes, likewise
+cdef struct Chunk:  # consecutive strings of a list
+    char* memory  # space for their sizes, then for their text
+    int64_t number  # of its first string; a list's strings are numbered consecutively, from any base
+    uint32_t room, start, end  # the text area's capacity, and the range in use
+    uint8_t places, first, count  # the size array's capacity, and the range in use
 
 
 cdef struct BigList:
     Value head
-    Chunk* memory  # the chunks stand in it from `first` on
+    Chunk* memory  # the chunks start at index `first`
     Py_ssize_t first, size, room
     Py_ssize_t count  # of strings
     int64_t packed_bytes  # see value.pyx for this and the next
     bint is_quick
 
 
-cdef struct Place:  # of a string
+cdef struct Place:  # the position of a string
     Py_ssize_t chunk, at
 
 

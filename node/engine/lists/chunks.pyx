@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The chunks of a big list, each a run of up to 255 strings, or 4 KB where they are long. A longer string is a chunk of its own.
+"""The chunks of a big list. Each is a run of up to 255 strings and 4 KB; a longer string gets its own chunk.
 
-A chunk at an end has room to grow there; any other is exactly as large as what is in it. Strings are numbered from any beginning,
-so that those before or behind keep their numbers when one comes or goes at an end, and an index is found by halving. What changes in
-the middle numbers the chunks of the shorter side anew.
+A chunk at either end has spare capacity on that side; all others fit their content exactly. Strings are
+numbered from an arbitrary base, so a push or pop renumbers nothing, and an index is found by binary search.
+A change in the middle renumbers the chunks on the shorter side.
 
-The row of chunks has room at both ends, too: no end moves what is behind it.
+The array of chunks also has spare capacity at both ends, so adding a chunk there does not move the others.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t
@@ -21,18 +21,18 @@ from node.engine.memory cimport allocate
 cdef enum:
     CHUNK_ITEMS = 255
     CHUNK_BYTES = 4096  # of text
-    CLOSED_CHUNKS = 256  # that are freed at a time
-    JOINED_ITEMS = 128  # two neighbours that have no more become one
+    CLOSED_CHUNKS = 256  # freed per step
+    JOINED_ITEMS = 128  # two neighbours are merged if together they have no more than this
     JOINED_BYTES = 2048
-    LIKELY_ITEMS = 32  # that come when one came beyond a full chunk
+    LIKELY_ITEMS = 32  # initial capacity of a chunk that is added next to a full one
     SPARE_ITEMS = 16
     SPARE_BYTES = 64
-    SPARSE_ROOM = 16  # chunks; a longer row shrinks when three quarters are empty
-    BLOCK_BYTES = 8  # what the allocator adds to a block
+    SPARSE_ROOM = 16  # chunks; a larger array shrinks when it is three quarters empty
+    BLOCK_BYTES = 8  # the allocator's overhead per block
 
 
 cdef void locate(const BigList* big, Py_ssize_t index, Place* place) noexcept nogil:
-    """Where the string at an index is, which must be there."""
+    """Finds the position of the string at an index, which must exist."""
     cdef const Chunk* chunks = chunks_of(big)
     cdef Py_ssize_t low = 0, high = big.size - 1, middle
     cdef int64_t number = chunks[0].number + index
@@ -53,7 +53,7 @@ cdef void locate(const BigList* big, Py_ssize_t index, Place* place) noexcept no
 
 
 cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
-    """Puts a string before all others, or behind them."""
+    """Pushes a string onto the head (`left`) or the tail."""
     cdef uint32_t text = <uint32_t> text_bytes(item.size)
     cdef Chunk* chunk = chunks_of(big) + (0 if left or not big.size else big.size - 1)
     cdef unsigned char* sizes
@@ -77,7 +77,7 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
 
 
 cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
-    """Makes an empty chunk before or behind all others."""
+    """Adds an empty chunk at the head or the tail."""
     cdef Chunk* chunk = _open(big, 0 if left else big.size, 1)
     cdef Chunk* neighbour
     cdef uint32_t room = text + SPARE_BYTES
@@ -96,7 +96,7 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
 
 
 cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept nogil:
-    """Makes room for one more size, and so much text, at an end; some at the other end too where the chunk is the only one."""
+    """Grows a chunk at one end for one more string of `text` bytes; a lone chunk grows a little at both."""
     cdef uint32_t used = chunk.end - chunk.start
     cdef uint32_t spare = text + min((used >> 3) + SPARE_BYTES, <uint32_t> CHUNK_BYTES)
     cdef uint32_t other = spare >> 2 if is_alone else 0
@@ -109,14 +109,14 @@ cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept
 
 
 cdef void _fit(Chunk* chunk) noexcept nogil:
-    """Gives back what a chunk does not need."""
+    """Shrinks a chunk to fit its content."""
     cdef uint32_t used = chunk.end - chunk.start
     if chunk.places + chunk.room != chunk.count + used:
         _move(chunk, chunk.count, 0, used, 0)
 
 
 cdef void _move(Chunk* chunk, uint8_t places, uint8_t first, uint32_t room, uint32_t start) noexcept nogil:
-    """Moves a chunk's content to other memory, where it is to stand so."""
+    """Moves a chunk's content to a new allocation with this layout."""
     cdef char* memory = <char*> allocate(places + room)
     cdef uint32_t used = chunk.end - chunk.start
     memcpy(memory + first, chunk.memory + chunk.first, chunk.count)
@@ -127,7 +127,7 @@ cdef void _move(Chunk* chunk, uint8_t places, uint8_t first, uint32_t room, uint
 
 
 cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
-    """Removes the first, or the last, `count` strings; there are so many."""
+    """Removes the first or the last `count` strings, which must exist."""
     cdef Chunk* chunk
     cdef Run run
     cdef Item item
@@ -158,7 +158,7 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
 
 
 cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept nogil:
-    """Makes a chunk of a run with a string (NULL: none) in place of those that are cut out."""
+    """Builds a chunk from a run, with the cut replaced by `item` (NULL: by nothing)."""
     cdef size_t text = spliced_text(run, &cut, item), count = run.count - cut.count + (item != NULL)
     to.memory = <char*> allocate(max(count + text, 1))
     to.places, to.first, to.count = <uint8_t> count, 0, <uint8_t> count
@@ -167,7 +167,7 @@ cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept
 
 
 cdef void put_item(BigList* big, const Place* place, size_t gone, const Item* item) noexcept nogil:
-    """Puts a string at a place: before the one that is there, or with 1 for `gone` instead of it."""
+    """Inserts a string before the one at `place`, or replaces that one if `gone` is 1."""
     cdef Chunk* chunk = chunks_of(big) + place.chunk
     cdef char* old = chunk.memory
     cdef Run run = run_in(chunk)
@@ -178,7 +178,7 @@ cdef void put_item(BigList* big, const Place* place, size_t gone, const Item* it
         free(old)
         if not gone:
             _number(big, place.chunk, place.chunk)
-        elif place.chunk and _are_small(chunk - 1, chunk):  # a long string has given way to a short one
+        elif place.chunk and _are_small(chunk - 1, chunk):  # a short string has replaced a long one
             _tidy(big, place.chunk, place.chunk + 1)
         return
     chunk = _open(big, place.chunk + 1, 2) - 1
@@ -190,7 +190,7 @@ cdef void put_item(BigList* big, const Place* place, size_t gone, const Item* it
 
 
 cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint from_end) noexcept nogil:
-    """Removes up to `limit` strings that equal one, the first ones or the last ones; returns how many."""
+    """Removes up to `limit` strings equal to `unwanted`, from the head or the tail; returns how many."""
     cdef Chunk* chunks = chunks_of(big)
     cdef Py_ssize_t at = big.size - 1 if from_end else 0, low = big.size, high = 0
     cdef size_t removed = 0, there, gone
@@ -215,11 +215,11 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
     return removed
 
 
-# The row of chunks
+# The array of chunks
 
 
 cdef void _tidy(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
-    """Chunks from `start` to before `stop` have changed: empty ones go, small ones are joined, and all are numbered."""
+    """After changes to chunks `start` up to `stop`: removes empty ones, merges small ones, and renumbers."""
     cdef Chunk* chunks = chunks_of(big)
     cdef Py_ssize_t at, kept
     cdef int64_t number
@@ -248,7 +248,7 @@ cdef inline bint _are_small(const Chunk* one, const Chunk* other) noexcept nogil
 
 
 cdef void _join(Chunk* chunk, const Chunk* other) noexcept nogil:
-    """Adds the content of another chunk, which goes."""
+    """Appends the content of `other` to a chunk, and frees it."""
     cdef uint32_t used = chunk.end - chunk.start, more = other.end - other.start
     _move(chunk, chunk.count + other.count, 0, used + more, 0)
     memcpy(chunk.memory + chunk.count, other.memory + other.first, other.count)
@@ -259,7 +259,7 @@ cdef void _join(Chunk* chunk, const Chunk* other) noexcept nogil:
 
 
 cdef void _number(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
-    """The counts of chunks from `start` to `stop`, both included, have changed."""
+    """Renumbers chunks after the counts of `start` to `stop` (inclusive) have changed."""
     cdef Chunk* chunks = chunks_of(big)
     cdef Py_ssize_t at
     if stop + 1 < big.size - start:
@@ -271,7 +271,7 @@ cdef void _number(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogi
 
 
 cdef Chunk* _open(BigList* big, Py_ssize_t at, Py_ssize_t count) noexcept nogil:
-    """Makes places for `count` chunks before the one at `at`; returns the first, which is yet to be written."""
+    """Opens a gap for `count` chunks at index `at`; returns the first of them, uninitialised."""
     cdef bint left = 2 * at < big.size
     cdef Chunk* chunks
     if (big.first if left else big.room - big.first - big.size) < count:
@@ -287,7 +287,7 @@ cdef Chunk* _open(BigList* big, Py_ssize_t at, Py_ssize_t count) noexcept nogil:
 
 
 cdef void _close(BigList* big, Py_ssize_t at, Py_ssize_t count) noexcept nogil:
-    """Takes away the places of `count` chunks from `at` on."""
+    """Closes the gap of `count` chunks at index `at`."""
     cdef Chunk* chunks = chunks_of(big)
     big.size -= count
     if 2 * at < big.size:
@@ -298,7 +298,7 @@ cdef void _close(BigList* big, Py_ssize_t at, Py_ssize_t count) noexcept nogil:
 
 
 cdef void _arrange(BigList* big, Py_ssize_t before, Py_ssize_t behind) noexcept nogil:
-    """Gives the row of chunks places for so many more at its ends, and some beyond."""
+    """Reallocates the array of chunks with space for `before` and `behind` more at its ends, plus spare."""
     cdef Py_ssize_t spare = big.size >> 2, room = before + behind + big.size + 2 * spare
     cdef Chunk* memory = <Chunk*> allocate(max(room, 1) * sizeof(Chunk))
     if big.size:
@@ -312,11 +312,11 @@ cdef inline void _fit_row(BigList* big) noexcept nogil:
         _arrange(big, 0, 0)
 
 
-# As a whole
+# Whole lists
 
 
 cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil:
-    """Gives an empty list the strings of another."""
+    """Copies the strings of `big` into the empty list `other`."""
     cdef Py_ssize_t at
     cdef Chunk* chunk
     cdef Run run
@@ -330,7 +330,7 @@ cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil:
 
 
 cdef bint close_chunks(BigList* big) noexcept nogil:
-    """Frees some, the last ones first; False when nothing is left."""
+    """Frees some chunks, starting from the end; False when none are left."""
     cdef Py_ssize_t kept = max(big.size - CLOSED_CHUNKS, 0)
     while big.size > kept:
         big.size -= 1
@@ -342,7 +342,7 @@ cdef bint close_chunks(BigList* big) noexcept nogil:
 
 
 cdef size_t chunks_bytes(const BigList* big) noexcept nogil:
-    """The memory they take."""
+    """The memory that the chunks take."""
     cdef size_t total = big.room * sizeof(Chunk)
     cdef Py_ssize_t at
     for at in range(big.size):

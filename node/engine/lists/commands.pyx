@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group list that look at lists, and change them in place. Those that take elements are in taking.pyx.
+"""List commands that read lists or change them in place. Those that pop elements are in taking.pyx.
 
 Source: the pages of these commands; t_list.c of Redis 7.2 for the order of checks.
 """
@@ -25,7 +25,7 @@ from node.registry.spec import (
 
 
 cdef enum:
-    NEW_BYTES = 512  # of a small list that is made at one go
+    NEW_BYTES = 512  # the largest new list that is built in one go
 
 
 # The ends
@@ -70,7 +70,7 @@ cdef int rpushx(Request request) noexcept nogil:
     return _push(request, False, False)
 
 
-# Looking
+# Reading
 
 
 cdef int llen(Request request) noexcept nogil:
@@ -80,7 +80,7 @@ cdef int llen(Request request) noexcept nogil:
 
 
 cdef inline bint _is_in(int64_t* index, const char* record) noexcept nogil:
-    """Whether there is an element at an index, which is counted from the beginning then."""
+    """Whether the index is in range. A negative index is converted to count from the start."""
     cdef int64_t size = list_length(record)
     if index[0] < 0:
         index[0] += size
@@ -128,13 +128,13 @@ cdef int lrange(Request request) noexcept nogil:
     return 0
 
 
-cdef struct Search:  # by LPOS
+cdef struct Search:  # the options of LPOS
     int64_t rank, count, maxlen
     bint replies_all
 
 
 cdef bint _read_search(Request request, Search* search) noexcept nogil:
-    """The options of LPOS; False when the request is refused for one."""
+    """Parses the options of LPOS; False if the request is refused."""
     cdef int word
     search.rank, search.count, search.maxlen, search.replies_all = 1, 1, 0, False
     for word in range(3, request.count, 2):
@@ -196,7 +196,7 @@ cdef int lpos(Request request) noexcept nogil:
     return 0
 
 
-# Changing the inside
+# Changes in the middle
 
 
 cdef int lset(Request request) noexcept nogil:
@@ -260,7 +260,7 @@ cdef int lrem(Request request) noexcept nogil:
 
 
 cdef int ltrim(Request request) noexcept nogil:
-    """Watchers are told of it even when nothing goes; replicas have nothing to do then."""
+    """Notifies watchers even if nothing is removed, but then propagates nothing."""
     cdef Key key
     cdef int64_t first, last
     cdef Span span
@@ -283,7 +283,7 @@ cdef int ltrim(Request request) noexcept nogil:
     return request.reply(b"+OK\r\n", 5)
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_LISTS = {"group": "list", "categories": ["list"]}

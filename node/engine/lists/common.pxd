@@ -1,4 +1,4 @@
-"""What the commands of lists share: see common.pyx."""
+"""Helpers shared by the list commands: see common.pyx."""
 
 from node.engine.request cimport Key, Request
 

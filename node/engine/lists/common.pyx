@@ -1,24 +1,24 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of lists share: the list at a key, and its end with its last element."""
+"""Helpers shared by the list commands: looking up and creating lists, and removing empty ones."""
 
 from node.engine.lists.value cimport COUNT_BYTES, SMALL_LIST, is_list, list_length
 from node.engine.request cimport of_type
 
 
 cdef int read_list(Request request, Key* key, int word) noexcept nogil:
-    """The list whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type."""
+    """Looks up the list in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
     request.read(key, word)
     return of_type(request, key, is_list)
 
 
 cdef int find_list(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_list`, for write commands: counts neither a hit nor a miss."""
     request.find(key, word)
     return of_type(request, key, is_list)
 
 
 cdef void create_list(Request request, Key* key) noexcept nogil:
-    """Stores a list without elements, which are to come at once, for a key that is not there."""
+    """Stores an empty list at a missing key. The caller must add elements at once."""
     request.put(key, SMALL_LIST, b"\0\0", COUNT_BYTES)
 
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Lists in RDB files: strings one by one, packed into one, or nodes: packed strings each, or one long string.
+"""Lists in RDB files: strings one by one, packed into one, or in nodes (packed strings, or one long string).
 
 Source: rdb.c of Redis 2.4 to 8.8; quicklist.c for what a node may hold.
 """
@@ -31,15 +31,15 @@ cdef enum:
     LONG_STRING = 1
     PACKED_STRINGS = 2
 
-    NODE_BYTES = 8192  # of text; a longer string is a node
-    DIGITS_RATIO_MAX = 2  # a packed integer takes no less than half of its digits
+    NODE_BYTES = 8192  # of text; a longer string gets its own node
+    DIGITS_RATIO_MAX = 2  # a packed integer takes at least half of its digits
 
 
 # Saving
 
 
 cdef Py_ssize_t _node_end(const BigList* big, Py_ssize_t chunk) noexcept nogil:
-    """Behind the last chunk of the node that begins with this one."""
+    """The index after the last chunk of the node that starts at `chunk`."""
     cdef size_t text = 0
     if not big.is_quick:
         return big.size
@@ -52,7 +52,7 @@ cdef Py_ssize_t _node_end(const BigList* big, Py_ssize_t chunk) noexcept nogil:
 
 
 cdef size_t _pack_run(Saving* to, const Run* run) noexcept nogil:
-    """Adds the strings of a run to the node; returns how many they are."""
+    """Adds the strings of a run to the node; returns their number."""
     cdef const char* at = run.start
     cdef size_t place
     cdef Item item
@@ -69,7 +69,7 @@ cdef void _end_node(Saving* to, size_t count) noexcept nogil:
 
 
 cdef size_t _save_node(const BigList* big, Saving* to) noexcept nogil:
-    """The one that begins where `to` stands; returns how many strings it has."""
+    """Writes the node at the position saved in `to`; returns its number of strings."""
     cdef Py_ssize_t end = _node_end(big, to.place)
     cdef Run run = run_in(chunks_of(big) + to.place)
     cdef size_t count = 0
@@ -128,7 +128,7 @@ cdef bint _is_whole(Input* data, int code, uint64_t nodes) noexcept nogil:
 
 
 cdef bint _read_small(Input* data, const Limits* limits, Loaded* value) noexcept nogil:
-    """A packed list straight into the form that a small one has. False for one that is none, as `data` tells, or does not fit."""
+    """Loads a packed list directly as a small one. False if it is invalid (see `data`) or does not fit."""
     cdef Elements strings
     cdef uint16_t count = 0
     cdef size_t sizes
@@ -138,7 +138,7 @@ cdef bint _read_small(Input* data, const Limits* limits, Loaded* value) noexcept
         return False
     if strings.end - strings.at > SMALL_BYTES_MAX or <int64_t> strings.count > limits.list_entries:
         return False
-    sizes = (strings.end - strings.at) * DIGITS_RATIO_MAX  # behind so much text
+    sizes = (strings.end - strings.at) * DIGITS_RATIO_MAX  # the sizes go after the longest possible text
     reserve(&value.bytes, sizes + (strings.end - strings.at) + COUNT_BYTES)
     while next_element(&strings, data, &value.text, &text):
         item.text, item.size = text.start, text.size
@@ -164,7 +164,7 @@ cdef bint _push_text(BigList* big, const Text* text) noexcept nogil:
 
 
 cdef bint _read_node(Input* data, int code, Loaded* value) noexcept nogil:
-    """Adds the strings of the next node, which may have none."""
+    """Adds the strings of the next node, which may be empty."""
     cdef BigList* big = <BigList*> value.draft
     cdef uint64_t kind = LONG_STRING if code == LIST else PACKED_STRINGS
     cdef Elements strings

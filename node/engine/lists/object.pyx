@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Lists for Python code, which reads them to sort, to write files, to tell of them, and makes them from files."""
+"""Lists for Python code, which sorts, saves, inspects and loads them."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
@@ -25,7 +25,7 @@ cdef enum:
 
 
 cdef class List(Held):
-    """Byte strings in a row."""
+    """A sequence of byte strings."""
 
     @classmethod
     def from_items(cls, items, limits):
@@ -48,7 +48,7 @@ cdef class List(Held):
             yield from self.slice(start, start + STEP_ITEMS)
 
     def slice(self, Py_ssize_t start, Py_ssize_t stop):
-        """The elements from the index `start` to before `stop`."""
+        """The elements from index `start` up to but not including `stop`."""
         cdef Cursor cursor
         cdef Item item
         cdef list found = []
@@ -58,7 +58,7 @@ cdef class List(Held):
         return found
 
     def push_right(self, items, limits):
-        """Puts elements behind all."""
+        """Appends elements at the tail."""
         cdef uint64_t entry = <uint64_t> self.record
         cdef Key key
         cdef Limits small = limits_of(limits)

@@ -1,11 +1,11 @@
-"""Strings in a row with their sizes apart: see runs.pyx."""
+"""Runs: sequences of strings whose sizes are stored in a separate array. See runs.pyx."""
 
 from libc.stdint cimport uint32_t
 from libc.string cimport memcpy
 
 cdef enum:
-    LONG_SIZE = 255  # stands for any size from here on
-    LONG_BYTES = 4  # such a size is before the text
+    LONG_SIZE = 255  # marks any size from 255 up
+    LONG_BYTES = 4  # the real size then precedes the text
 
 
 cdef struct Item:
@@ -20,19 +20,19 @@ cdef struct Run:
     const char* end
 
 
-cdef struct Cut:  # strings of a run that are to go
+cdef struct Cut:  # a range of a run's strings to remove
     size_t place, count
     const char* start  # of their text
     const char* end
 
 
 cdef inline size_t text_bytes(size_t size) noexcept nogil:
-    """What a string of this size takes among the texts."""
+    """The bytes that a string of this size takes in the text area."""
     return size if size < LONG_SIZE else size + LONG_BYTES
 
 
 cdef inline const char* read_text(unsigned char size, const char* at, Item* item) noexcept nogil:
-    """The string that begins at `at`, of which `size` is told; returns where the next one begins."""
+    """Reads the string at `at`, whose size byte is `size`; returns where the next one starts."""
     cdef uint32_t long_size
     item.text, item.size = at, size
     if size == LONG_SIZE:
@@ -55,7 +55,7 @@ cdef inline char* write_text(unsigned char* size_to, char* to, const Item* item)
 
 
 cdef inline const char* read_before(const Run* run, size_t place, const char* end, Item* item) noexcept nogil:
-    """The string at `place`, which ends at `end`; returns where it begins."""
+    """Reads the string at index `place`, which ends at `end`; returns where it starts."""
     cdef const char* at = end - run.sizes[place]
     if run.sizes[place] == LONG_SIZE:
         at = text_at(run, place)

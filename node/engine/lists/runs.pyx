@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Strings in a row with their sizes apart, each in a byte.
+"""Runs: sequences of strings whose sizes are stored in a separate array, one byte each.
 
-So a string takes one byte more than its text, the last one is found as fast as the first, and any other by adding up the sizes
-before it, eight at a time. A string of 255 bytes or more has its size before its text, too.
+So a string has one byte of overhead, and the last is found as fast as the first. Any other is found by adding
+up the sizes before it, eight at a time. A string of 255 bytes or more also has its full size before its text.
 """
 
 from libc.stdint cimport uint64_t
@@ -19,7 +19,7 @@ cdef uint64_t QUARTERS = 0x0001000100010001
 
 
 cdef const char* text_at(const Run* run, size_t place) noexcept nogil:
-    """Where the string at `place` begins; the end of all for the place behind the last."""
+    """Where the string at index `place` starts; the end of the run if `place` is the count."""
     cdef const char* at = run.start
     cdef const unsigned char* size = run.sizes
     cdef const unsigned char* stop = size + place
@@ -41,7 +41,7 @@ cdef const char* text_at(const Run* run, size_t place) noexcept nogil:
 
 
 cdef const char* find_equal(const Run* run, size_t* place, const char* at, const Item* wanted) noexcept nogil:
-    """Moves `place`, whose string begins at `at`, on to the next string that equals one, or to the end; returns where that begins."""
+    """Advances `place` (which starts at `at`) to the next match or to the end; returns where that starts."""
     cdef const unsigned char* size = run.sizes + place[0]
     cdef const unsigned char* end = run.sizes + run.count
     cdef unsigned char told = <unsigned char> min(wanted.size, <size_t> LONG_SIZE)
@@ -63,7 +63,7 @@ cdef const char* find_equal(const Run* run, size_t* place, const char* at, const
 
 
 cdef size_t count_equal(const Run* run, const Item* wanted) noexcept nogil:
-    """How many strings equal one."""
+    """How many strings equal `wanted`."""
     cdef size_t place = 0, count = 0
     cdef const char* at = find_equal(run, &place, run.start, wanted)
     while place < run.count:
@@ -76,9 +76,9 @@ cdef size_t count_equal(const Run* run, const Item* wanted) noexcept nogil:
 cdef char* write_without(
     const Run* run, const Item* unwanted, size_t skip, size_t count, unsigned char* sizes_to, char* to
 ) noexcept nogil:
-    """Writes all strings but `count` of those that equal one, behind the first `skip` of these; returns where the text ends.
+    """Copies the run, omitting `count` matches of `unwanted` after the first `skip`; returns the text's end.
 
-    There are so many. It may be written over the run itself.
+    That many matches must exist. The output may overwrite the run itself.
     """
     cdef size_t kept = 0, place = 0, text = text_bytes(unwanted.size)
     cdef const char* kept_at = run.start
@@ -102,7 +102,7 @@ cdef char* write_without(
 
 
 cdef Cut cut_of(const Run* run, size_t place, size_t count) noexcept nogil:
-    """The `count` strings from `place` on."""
+    """The range of `count` strings from index `place`."""
     cdef Cut cut
     cdef Item item
     cut.place, cut.count = place, count
@@ -122,7 +122,7 @@ cdef size_t spliced_text(const Run* run, const Cut* cut, const Item* item) noexc
 cdef void write_spliced(
     const Run* run, const Cut* cut, const Item* item, unsigned char* sizes_to, char* to
 ) noexcept nogil:
-    """Writes the strings with one (NULL: none) in place of those that are cut out."""
+    """Copies the run, with the cut replaced by `item` (NULL: by nothing)."""
     cdef size_t behind = cut.place + cut.count
     memcpy(sizes_to, run.sizes, cut.place)
     memcpy(to, run.start, cut.start - run.start)

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group list that take elements from an end, and may wait for one.
+"""List commands that pop elements from an end, including the blocking ones.
 
-A list whose last element goes takes its key with it. Replicas are told what it came to: of LMPOP, and of what may wait, as LPOP, RPOP,
-LMOVE or RPOPLPUSH.
+Popping the last element removes the key. LMPOP and the blocking commands are propagated by their effect: as
+LPOP, RPOP, LMOVE or RPOPLPUSH.
 
 Source: the pages of these commands; t_list.c of Redis 7.2 for the order of checks.
 """
@@ -24,7 +24,7 @@ from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, 
 
 
 cdef size_t _take_one(Request request, Key* key, bint left) noexcept nogil:
-    """Removes the first (last) element and replies it; returns its size."""
+    """Pops the first or last element and replies with it; returns its size."""
     cdef Cursor cursor
     cdef Item item
     if left:
@@ -44,7 +44,7 @@ cdef void _taken(Request request, Key* key, bint left) noexcept nogil:
 
 
 cdef void _take(Request request, Key* key, bint left, int64_t count) noexcept nogil:
-    """Removes `count` elements, which are there, and replies them in the order in which they leave."""
+    """Pops `count` elements, which must exist, and replies with them in that order."""
     cdef Cursor cursor
     cdef Item item
     request.reply_length(c"*", count)
@@ -56,7 +56,7 @@ cdef void _take(Request request, Key* key, bint left, int64_t count) noexcept no
 
 
 cdef void _retell_pop(Request request, Key* key, bint left, int64_t count) noexcept nogil:
-    """Replicas are told what it came to; one that has no count says so itself."""
+    """Propagates the effect as LPOP or RPOP; without a count argument if `count` is 0."""
     cdef char[20] digits
     request.retell(3 if count else 2)
     request.retell_word(b"LPOP" if left else b"RPOP", 4)
@@ -103,7 +103,7 @@ cdef int rpop(Request request) noexcept nogil:
 
 
 cdef bint _read_side(Request request, int word, bint* left) noexcept nogil:
-    """LEFT or RIGHT; False when the request is refused for it."""
+    """Parses LEFT or RIGHT; False if the request is refused."""
     left[0] = request.is_word(word, b"left")
     if left[0] or request.is_word(word, b"right"):
         return True
@@ -112,7 +112,7 @@ cdef bint _read_side(Request request, int word, bint* left) noexcept nogil:
 
 
 cdef bint _pop_first(Request request, const Wanted* wanted) noexcept nogil:
-    """Takes from the first list that exists; False when there is none."""
+    """Pops from the first list that exists; False if there is none."""
     cdef Key key
     cdef int word, found
     cdef int64_t count
@@ -176,7 +176,7 @@ cdef int brpop(Request request) noexcept nogil:
 
 
 cdef bint _move(Request request, bint from_left, bint to_left) noexcept nogil:
-    """Takes an element from the list at the first word to the one at the second, which may be the same, and replies it.
+    """Moves an element between the lists in arguments 1 and 2 (may be the same), and replies with it.
 
     False when there is nothing to take.
     """
@@ -192,7 +192,7 @@ cdef bint _move(Request request, bint from_left, bint to_left) noexcept nogil:
         return True
     if found == MISSING:
         create_list(request, &target)
-        request.find(&source, 1)  # its entry may be elsewhere now
+        request.find(&source, 1)  # its entry may have moved
     is_same = source.entry == target.entry
     size = _take_one(request, &target if is_same else &source, from_left)
     text = request.out + request.out_bytes - size - 2  # in the reply
@@ -217,7 +217,7 @@ cdef int rpoplpush(Request request) noexcept nogil:
 
 
 cdef void _retell_move(Request request, const char* name, size_t size, int end) noexcept nogil:
-    """Replicas are told the same without waiting, with the words before `end`."""
+    """Propagates the non-blocking command `name`, with the arguments before index `end`."""
     cdef int word
     if request.refusal.size:
         return
@@ -248,7 +248,7 @@ cdef int brpoplpush(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_LISTS = {"group": "list", "categories": ["list"]}

@@ -12,7 +12,7 @@ from node.engine.request cimport Key
 from node.engine.values cimport Type
 
 cdef enum:
-    SMALL_LIST = PACKED  # kind and type of a record that has a small one
+    SMALL_LIST = PACKED  # kind and type bits of a record with a small list
     COUNT_BYTES = 2
     HAS_SPARE = 0x8000  # in the count
     SPARE_BYTES = 2
@@ -21,16 +21,16 @@ cdef enum:
     UNKNOWN = -1
 
 
-cdef struct Cursor:  # goes over strings, in order or back
-    const BigList* big  # NULL: of a small list
+cdef struct Cursor:  # iterates over strings, forwards or backwards
+    const BigList* big  # NULL for a small list
     Py_ssize_t chunk
     Run run
-    size_t place  # in the run: of the next string in order, behind the next one back
-    const char* at  # where that begins, or ends
+    size_t place  # index in the run: of the next string forwards, one past the next backwards
+    const char* at  # where the string at `place` starts
     size_t left
 
 
-cdef struct Span:  # of indices: from the first to before the second
+cdef struct Span:  # a range of indices; `stop` is exclusive
     Py_ssize_t start, stop
 
 
@@ -65,7 +65,7 @@ cdef inline Py_ssize_t list_length(const char* record) noexcept nogil:
 
 
 cdef inline bint next_item(Cursor* cursor, Item* item) noexcept nogil:
-    """The string at the cursor, which moves on; False at the end."""
+    """Reads the next string and advances the cursor; False at the end."""
     if not cursor.left:
         return False
     if cursor.place == cursor.run.count:
@@ -79,7 +79,7 @@ cdef inline bint next_item(Cursor* cursor, Item* item) noexcept nogil:
 
 
 cdef inline bint item_before(Cursor* cursor, Item* item) noexcept nogil:
-    """The string before the cursor, which moves back; False when enough were read."""
+    """Reads the previous string and moves the cursor back; False after `left` strings."""
     if not cursor.left:
         return False
     if not cursor.place:

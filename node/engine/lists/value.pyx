@@ -1,19 +1,20 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Lists: strings in a row.
+"""Lists: sequences of strings.
 
-A small one is in its record, a run (runs.pyx):
+A small list is stored in its record, as a run (runs.pyx):
 
-    texts       one behind the other
+    texts       back to back
     sizes       a byte each
-    spare       room for what comes, and in 2 bytes how much; only in longer records, to which something was added
+    spare       spare capacity, then its size in 2 bytes; only in longer records that have grown
     count       2 bytes, with HAS_SPARE
 
-A big one has chunks of such runs (chunks.pyx), and becomes small again when it has shrunk to half of what a record takes.
+A big list has chunks of such runs (chunks.pyx). It becomes small again at half the size that a record holds.
 
-What OBJECT ENCODING answers is another thing: listpack, or quicklist beyond the limits of list-max-listpack-size. They hold for what
-the list would take as one of Redis's listpacks. A small list is always within them. A big one knows what it would take,
-`packed_bytes`, while that may matter, and whether it is a quicklist, which it remains until it has shrunk to half of the limits.
-Redis looks at its nodes then and we at the whole list, so a long one that was thinned out may be a listpack a little earlier here.
+OBJECT ENCODING is independent of this. It reports listpack, or quicklist beyond the limits of
+list-max-listpack-size, which apply to the size the list would have as a Redis listpack. A small list is
+always within them. A big list tracks that size (`packed_bytes`) while it may matter, and whether it is a
+quicklist. It stays one until it has shrunk to half the limits. Redis checks its nodes for that and we check
+the whole list, so a long list that was thinned out may become a listpack a little earlier here.
 
 Source: the pages of the list commands; t_list.c of Redis 7.2 for when encodings change.
 """
@@ -36,18 +37,18 @@ from node.engine.table cimport record_at, replace
 from node.engine.values cimport Value, register_type, release
 
 cdef enum:
-    LISTPACK_BYTES = 7  # of one without entries
+    LISTPACK_BYTES = 7  # an empty listpack
     ENTRY_BYTES_MIN = 2
     FEW_CHUNKS = 16
-    LONG_BYTES_MIN = 512  # from here on it takes longer to make a new record than to move what is in it
-    FEW = 64  # strings that are counted as they go; after more than that the rest is counted when it matters
+    LONG_BYTES_MIN = 512  # above this, moving a record's content is faster than making a new record
+    FEW = 64  # after removing more strings than this, `packed_bytes` is recomputed only when needed
 
 
 # Reading
 
 
 cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t index, size_t left) noexcept nogil:
-    """Puts a cursor before the string at an index, or behind the last, to read `left` of them in order or back. They are there."""
+    """Puts a cursor before `index` (may be the length), to read `left` existing strings either way."""
     cdef Place place
     cursor.left, cursor.big, cursor.chunk = left, NULL, 0
     if not left:
@@ -67,7 +68,7 @@ cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t index, size
 
 
 cdef Span index_span(const char* record, int64_t first, int64_t last) noexcept nogil:
-    """From the index `first` to the index `last`, both included, negative ones from the end."""
+    """The span from `first` to `last` inclusive; negative indices count from the end."""
     cdef int64_t size = list_length(record)
     cdef Span found
     found.start = max(first + size, 0) if first < 0 else first
@@ -81,7 +82,7 @@ cdef Span index_span(const char* record, int64_t first, int64_t last) noexcept n
 
 
 cdef int64_t packed_bytes(const BigList* big) noexcept nogil:
-    """What a list takes as one of Redis's listpacks."""
+    """The size that the list would have as a Redis listpack."""
     cdef int64_t total = LISTPACK_BYTES
     cdef Py_ssize_t chunk
     cdef size_t place
@@ -98,12 +99,12 @@ cdef int64_t packed_bytes(const BigList* big) noexcept nogil:
 
 
 cdef void _expect(Key* key, const Limits* limits, size_t count, size_t added, size_t more) noexcept nogil:
-    """A list is about to get `count` strings of `added` bytes, for which a small one needs `more`."""
+    """Converts the list as needed to add `count` strings of `added` bytes (`more` bytes in a small list)."""
     cdef BigList* big
     cdef bint is_short = list_length(key.record) + <int64_t> count <= limits.list_entries
     if not is_big(key.record):
         if is_short and value_bytes(key.record) + more <= SMALL_BYTES_MAX and (
-            2 * value_bytes(key.record) + LISTPACK_BYTES + added <= <size_t> limits.list_bytes  # a listpack takes no more
+            2 * value_bytes(key.record) + LISTPACK_BYTES + added <= <size_t> limits.list_bytes  # upper bound
         ):
             return
         _make_big(key)
@@ -114,17 +115,17 @@ cdef void _expect(Key* key, const Limits* limits, size_t count, size_t added, si
         if not is_short or big.packed_bytes + <int64_t> added > limits.list_bytes:
             big.is_quick, big.packed_bytes = True, UNKNOWN
     elif big.packed_bytes > 2 * limits.list_bytes:
-        big.packed_bytes = UNKNOWN  # it has grown far away from where that matters
+        big.packed_bytes = UNKNOWN  # far above the limit: stop tracking it
 
 
 cdef inline void _count_packed(BigList* big, const Item* item, int sign) noexcept nogil:
-    """A string has come, or is about to go."""
+    """Updates `packed_bytes` for a string that was added (`sign` 1) or is about to be removed (-1)."""
     if big.packed_bytes != UNKNOWN:
         big.packed_bytes += sign * <int64_t> entry_bytes(item.text, item.size)
 
 
 cdef void settle(BigList* big, const Limits* limits) noexcept nogil:
-    """Makes a quicklist that is within the limits of one that has shrunk a listpack."""
+    """Turns a quicklist back into a listpack if it is within the limits for shrunk lists."""
     cdef int64_t text = 0
     cdef Py_ssize_t chunk
     if not big.is_quick or big.count > limits.list_shrunk_entries:
@@ -133,7 +134,7 @@ cdef void settle(BigList* big, const Limits* limits) noexcept nogil:
         return
     for chunk in range(big.size):
         text += chunks_of(big)[chunk].end - chunks_of(big)[chunk].start
-        if text > 2 * limits.list_shrunk_bytes:  # an integer takes no less than half of its digits
+        if text > 2 * limits.list_shrunk_bytes:  # a packed integer takes at least half of its digits
             return
     if big.packed_bytes == UNKNOWN:
         big.packed_bytes = packed_bytes(big)
@@ -141,7 +142,7 @@ cdef void settle(BigList* big, const Limits* limits) noexcept nogil:
 
 
 cdef void _settle(Key* key, const Limits* limits) noexcept nogil:
-    """Gives a big list that has lost something the form that it needs now."""
+    """After a big list has shrunk: updates its encoding, and makes it small if it fits."""
     cdef BigList* big = big_list(key.record)
     cdef char* record
     settle(big, limits)
@@ -153,7 +154,7 @@ cdef void _settle(Key* key, const Limits* limits) noexcept nogil:
 
 
 cdef bint fits_record(const BigList* big, size_t bytes_max) noexcept nogil:
-    """Whether it may be small, and takes no more than so many bytes then."""
+    """Whether the list can be small, in at most `bytes_max` bytes."""
     return not big.is_quick and big.count < <Py_ssize_t> bytes_max and big.size <= FEW_CHUNKS and small_bytes(big) <= bytes_max
 
 
@@ -167,7 +168,7 @@ cdef size_t small_bytes(const BigList* big) noexcept nogil:
 
 
 cdef void write_small(char* to, const BigList* big) noexcept nogil:
-    """Writes that."""
+    """Writes a big list in the small format."""
     cdef uint16_t count = <uint16_t> big.count
     cdef char* sizes_to = to + small_bytes(big) - COUNT_BYTES - count
     cdef Py_ssize_t chunk
@@ -197,12 +198,12 @@ cdef void _make_big(Key* key) noexcept nogil:
 
 
 cdef inline char* _new_small(const Key* key, size_t text, size_t count) noexcept nogil:
-    """A record for the key with room for other strings, to be written before `_put_small`."""
+    """A new record for the key, sized for this content. The caller fills it and calls `_put_small`."""
     return changed_record(key.record, SMALL_LIST, NULL, text + count + COUNT_BYTES)
 
 
 cdef char* _fitting_small(const Key* key, size_t text, size_t count) noexcept nogil:
-    """The same, or the record that is there if it has the right room: for those that move what stays."""
+    """Like `_new_small`, but reuses the current record if its size suits, so the caller must use memmove."""
     cdef size_t old = value_bytes(key.record), used = text + count + COUNT_BYTES
     if old > LONG_BYTES_MIN and used <= old <= used + (used >> 3) and old - used != 1:
         return key.record
@@ -212,7 +213,7 @@ cdef char* _fitting_small(const Key* key, size_t text, size_t count) noexcept no
 
 
 cdef void _put_small(Key* key, char* record, size_t text, size_t count) noexcept nogil:
-    """Such a record is written: it gets its end, and becomes the key's."""
+    """Writes the trailer of a filled record, and makes it the key's record."""
     cdef char* end = value_of(record) + value_bytes(record) - COUNT_BYTES
     cdef uint16_t told = <uint16_t> count
     cdef uint16_t spare = <uint16_t> (end - value_of(record) - text - count)
@@ -229,7 +230,7 @@ cdef void _put_small(Key* key, char* record, size_t text, size_t count) noexcept
 cdef void push_items(
     Key* key, const Limits* limits, const char** words, const size_t* sizes, int count, bint left
 ) noexcept nogil:
-    """Puts strings behind a list, or with `left` each before all others."""
+    """Pushes strings one by one onto the tail, or with `left` onto the head."""
     cdef size_t added = 0, text = 0
     cdef int nth
     cdef BigList* big
@@ -280,7 +281,7 @@ cdef inline void _write_words(
 cdef size_t write_new(
     char* to, size_t room, const Limits* limits, const char** words, const size_t* sizes, int count, bint left
 ) noexcept nogil:
-    """Writes what a small list of new strings has in its record; 0, having written nothing, where that has no room."""
+    """Writes a new small list of these strings; returns its size, or 0 (nothing written) if it is too big."""
     cdef size_t text = 0
     cdef uint16_t short_count = <uint16_t> count
     cdef int nth
@@ -296,7 +297,7 @@ cdef size_t write_new(
 
 
 cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t right) noexcept nogil:
-    """Removes the first `left` strings and the last `right` ones; there are so many."""
+    """Removes the first `left` and the last `right` strings, which must exist."""
     cdef BigList* big
     cdef Cursor cursor
     cdef Run run
@@ -335,7 +336,7 @@ cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t 
 
 
 cdef void _splice_small(Key* key, size_t place, size_t gone, const Item* item) noexcept nogil:
-    """Puts a string in place of `gone` ones."""
+    """Replaces `gone` strings at index `place` with `item`."""
     cdef Run run = small_run(key.record)
     cdef Cut cut = cut_of(&run, place, gone)
     cdef size_t text = spliced_text(&run, &cut, item)
@@ -346,7 +347,7 @@ cdef void _splice_small(Key* key, size_t place, size_t gone, const Item* item) n
 
 
 cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item* item) noexcept nogil:
-    """Replaces the string at an index, which is there."""
+    """Replaces the string at an index, which must exist."""
     cdef BigList* big
     cdef Cursor cursor
     cdef Place place
@@ -366,7 +367,7 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
 
 
 cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const Item* item, bint behind) noexcept nogil:
-    """Puts a string before (behind) the first that equals `pivot`; False when there is none."""
+    """Inserts a string before (with `behind`, after) the first equal to `pivot`; False if there is none."""
     cdef BigList* big
     cdef Place place
     cdef Run run
@@ -393,7 +394,7 @@ cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const I
 
 
 cdef size_t remove_items(Key* key, const Limits* limits, const Item* unwanted, size_t limit, bint from_end) noexcept nogil:
-    """Removes up to `limit` strings that equal one, the first ones or the last ones; returns how many."""
+    """Removes up to `limit` strings equal to `unwanted`, from the head or the tail; returns how many."""
     cdef BigList* big
     cdef Run run
     cdef size_t there, gone, text
@@ -423,7 +424,7 @@ cdef size_t remove_items(Key* key, const Limits* limits, const Item* unwanted, s
 
 
 cdef BigList* new_list() noexcept nogil:
-    """An empty big one, with one owner."""
+    """An empty big list with one owner."""
     cdef BigList* big = <BigList*> allocate(sizeof(BigList))
     big.head.type, big.head.owners = &list_type, 1
     big.memory, big.first, big.size, big.room, big.count = NULL, 0, 0, 0, 0
@@ -432,7 +433,7 @@ cdef BigList* new_list() noexcept nogil:
 
 
 cdef int finish_list(BigList* big, const Limits* limits, Buffer* to) noexcept nogil:
-    """Appends a new list in its most compact form, as it is to stand in a record, and returns the kind of that. The big one is its."""
+    """Appends the list's most compact record value to `to`; returns its kind. Takes ownership of `big`."""
     cdef Limits shrunk = limits[0]
     shrunk.list_shrunk_entries, shrunk.list_shrunk_bytes = limits.list_entries, limits.list_bytes
     big.is_quick, big.packed_bytes = True, UNKNOWN
@@ -455,7 +456,7 @@ cdef size_t _length(const char* record) noexcept nogil:
 
 
 cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
-    """All is measured in no time."""
+    """Ignores `samples`, because measuring everything is cheap."""
     return sizeof(BigList) + chunks_bytes(<const BigList*> value)
 
 

@@ -1,1 +1,1 @@
-"""Sets: their value, their commands, their part of a file."""
+"""Sets: their storage, commands and RDB format."""

@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Unions, intersections and differences of sets: replied, stored or counted.
+"""Unions, intersections and differences of sets: returned, stored or counted.
 
-An intersection asks the other sets for the members of the smallest, so it costs as much as that one. A difference asks the others
-for the members of the first, or all of them together once, whichever is less work. A union returns the largest set as it is, and of
-the others what is new.
+An intersection looks up the smallest set's members in the others, so its cost depends on the smallest set. A
+difference looks up the first set's members in each of the others, or in one index of them all, whichever is
+less work. A union returns the largest set as it is, then the new members of the others.
 
-Sets are asked for many members at a time, so that they are fetched from memory together; a small one gets an index first.
+Members are looked up in batches, so that their memory accesses overlap. A small set gets an index first.
 """
 
 from libc.stdint cimport int64_t
@@ -30,14 +30,14 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 cdef enum:
     ON_STACK = 8
-    BATCH = 16  # members that are asked for at the same time
-    FEW = 4  # members, or questions, for which an index does not pay
+    BATCH = 16  # members per batch of lookups
+    FEW = 4  # up to this many members or lookups, an index does not pay
 
 
 cdef struct Source:
-    const char* record  # NULL: there is none
+    const char* record  # NULL: the key is missing
     size_t size
-    Index* index  # of its strings; NULL: it does without
+    Index* index  # of its strings; NULL: not indexed
 
 
 cdef struct Sources:
@@ -48,22 +48,22 @@ cdef struct Sources:
 
 cdef struct Seen:  # members of several sets
     Index index
-    char* digits  # of integers, which the index refers to
+    char* digits  # the text of integer members, which the index points to
     char* next_digits
 
 
 cdef struct Outcome:
-    bint stores, replies  # or is only counted
+    bint stores, replies  # neither: only count
     Draft draft
     int64_t count
-    int64_t limit  # up to which is counted; 0: there is none
+    int64_t limit  # stop counting here; 0: no limit
 
 
 # Sources
 
 
 cdef bint _read_sources(Request request, Sources* sources, int word, int count) noexcept nogil:
-    """The sets whose keys stand from `word` on; False when the request is refused. `_close` is to follow in either case."""
+    """Looks up `count` sets from argument `word` on; False if refused. Call `_close` in either case."""
     cdef Key key
     cdef Source* source
     cdef int nth, found
@@ -96,7 +96,7 @@ cdef int _compare_sizes(const void* one, const void* other) noexcept nogil:
 
 
 cdef void _sort(Sources* sources, int first) noexcept nogil:
-    """From the smallest to the largest, from the place `first` on."""
+    """Sorts the sets from index `first` on by ascending size."""
     qsort(&sources.all[first], sources.count - first, sizeof(Source), _compare_sizes)
 
 
@@ -104,7 +104,7 @@ cdef void _sort(Sources* sources, int first) noexcept nogil:
 
 
 cdef int _next_members(Cursor* cursor, Member* members) noexcept nogil:
-    """Up to BATCH; returns how many."""
+    """Reads up to BATCH members; returns how many."""
     cdef int count = 0
     while count < BATCH and next_member(cursor, &members[count]):
         count += 1
@@ -112,7 +112,7 @@ cdef int _next_members(Cursor* cursor, Member* members) noexcept nogil:
 
 
 cdef void _expect_questions(Source* source, size_t count) noexcept nogil:
-    """Called before a set is asked for so many members."""
+    """Prepares a set for `count` lookups: indexes a small set if that pays."""
     cdef Cursor cursor
     cdef Member member
     if count <= FEW or source.size <= FEW or is_big(source.record) or has_ints(source.record):
@@ -125,7 +125,7 @@ cdef void _expect_questions(Source* source, size_t count) noexcept nogil:
 
 
 cdef int _chosen(const Source* source, Member* members, int count, bint is_there) noexcept nogil:
-    """Keeps those of the members that a set has, or those that it has not; returns how many."""
+    """Keeps the members that are in the set (`is_there`) or those that are not; returns how many."""
     cdef char[DIGITS_MAX] digits
     cdef Member member
     cdef int nth, chosen = 0
@@ -163,7 +163,7 @@ cdef bint _give(Request request, Outcome* outcome, const Member* members, int co
 
 
 cdef void _open_seen(Seen* seen, const Source* sources, int count) noexcept nogil:
-    """With room for all members of so many sets."""
+    """Opens `seen` with capacity for all members of `count` sets."""
     cdef size_t total = 0, numbers = 0
     cdef int nth
     for nth in range(count):
@@ -232,11 +232,11 @@ cdef void _unite(Request request, Sources* sources, Outcome* outcome) noexcept n
 
 
 cdef void _add_others(Request request, Sources* sources, Outcome* outcome) noexcept nogil:
-    """Gives what the largest set, which is the last one, does not have."""
+    """Adds the members that are not in the largest set, which is the last one."""
     cdef int last = sources.count - 1, nth, at, count, chosen
     cdef Cursor cursor
     cdef Member[BATCH] members
-    cdef Seen seen  # is needed where there are several
+    cdef Seen seen  # only needed with several other sets
     if last > 1:
         _open_seen(&seen, sources.all, last)
     for nth in range(last):
@@ -275,7 +275,7 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
         others += sources.all[nth].size
         there += sources.all[nth].record != NULL
     _sort(sources, 1)
-    # Redis's own estimate: asking about a member stops at the first set that has it, so it costs half.
+    # Redis's own estimate: a member's lookups stop at the first set that has it, so they cost half.
     asks_each = first.size * (there + 1) // 2 <= first.size + others
     if asks_each:
         for nth in range(1, sources.count):
@@ -283,7 +283,7 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
     else:
         _gather(&seen, sources)
         if outcome.stores and is_big(first.record):
-            outcome.draft.big = new_set()  # Redis takes members away from a copy, which stays a table
+            outcome.draft.big = new_set()  # Redis removes members from a copy, which stays a table
     open_cursor(&cursor, first.record)
     count = _next_members(&cursor, members)
     while count:
@@ -299,7 +299,7 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
 
 
 cdef void _gather(Seen* seen, const Sources* sources) noexcept nogil:
-    """The members of all sets but the first."""
+    """Collects the members of all sets but the first."""
     cdef Cursor cursor
     cdef Member member
     cdef int nth
@@ -312,7 +312,7 @@ cdef void _gather(Seen* seen, const Sources* sources) noexcept nogil:
 
 
 cdef int _unseen(const Seen* seen, Member* members, int count) noexcept nogil:
-    """Keeps those that are not there; returns how many."""
+    """Keeps the members that are not in `seen`; returns how many."""
     cdef char[DIGITS_MAX] digits
     cdef Member member
     cdef int nth, left = 0
@@ -406,7 +406,7 @@ cdef int sintercard(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_SETS = {"group": "set", "categories": ["set"]}

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""SPOP and SRANDMEMBER: members by chance, each as likely as any other.
+"""SPOP and SRANDMEMBER: uniformly random members.
 
-Replicas are told what SPOP took: SREM of it, or DEL when that was all.
+SPOP is propagated as an SREM of the popped members, or as DEL if its count took the whole set.
 """
 
 from libc.stdint cimport int64_t
@@ -28,14 +28,14 @@ from node.registry.spec import ACCESS, DELETE, FAST, READONLY, RO, RW, WRITE, co
 
 
 cdef enum:
-    TOLD_MAX = 1024  # members that one SREM names
-    FEW = 4  # that are taken one after the other
+    TOLD_MAX = 1024  # members per propagated SREM
+    FEW = 4  # up to this many are drawn one by one
     ON_STACK = 128
 
-    REPEATS_MAX = 10000000  # elements that one reply repeats: a count of -9 * 10**18 is no reason to fall over
+    REPEATS_MAX = 10000000  # repeated elements per reply: a count of -9 * 10**18 must not crash the node
 
 
-# Taking
+# Popping
 
 
 cdef int spop(Request request) noexcept nogil:
@@ -76,7 +76,7 @@ cdef void _take_all(Request request, Key* key) noexcept nogil:
 
 
 cdef void _tell(Request request, const Key* key, Member* member, int64_t nth, int64_t count) noexcept nogil:
-    """Replies the `nth` of so many members that go, and tells replicas."""
+    """Replies with the `nth` of `count` popped members, and propagates its removal."""
     cdef char[DIGITS_MAX] digits
     cdef Member spelled = member[0]
     spell(&spelled, digits)
@@ -98,7 +98,7 @@ cdef void _take_one_by_one(Request request, Key* key, int64_t count) noexcept no
 
 
 cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
-    """In one walk, which makes a new set of those that stay: as compact as Redis makes it."""
+    """Pops in one pass, building a new set of the remaining members. It is as compact as in Redis."""
     cdef Draft rest
     cdef Cursor cursor
     cdef Member member
@@ -121,7 +121,7 @@ cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
     close_draft(&rest)
 
 
-# Looking
+# Reading
 
 
 cdef int srandmember(Request request) noexcept nogil:
@@ -165,7 +165,7 @@ cdef int srandmember(Request request) noexcept nogil:
 
 
 cdef void _reply_repeats(Request request, const char* record, int64_t count) noexcept nogil:
-    """So many times a member."""
+    """Replies with `count` random members; repeats are possible."""
     cdef const char* on_stack[ON_STACK]
     cdef const char** items = NULL
     cdef const char* item
@@ -191,11 +191,11 @@ cdef void _reply_repeats(Request request, const char* record, int64_t count) noe
 
 
 cdef void _reply_some_of_few(Request request, const char* record, int64_t count) noexcept nogil:
-    """`count` members of a small set, fewer than it has: which they are is drawn before one walk."""
+    """Replies with `count` members (not all) of a small set: draws their indexes, then makes one pass."""
     cdef unsigned char on_stack[ON_STACK]
     cdef unsigned char* drawn = &on_stack[0]
     cdef size_t size = set_length(record), rank
-    cdef bint leaves = 2 * count > <int64_t> size  # those that are not replied are drawn, since they are fewer
+    cdef bint leaves = 2 * count > <int64_t> size  # draw the members to leave out, since they are fewer
     cdef int64_t left = <int64_t> size - count if leaves else count
     cdef Cursor cursor
     cdef Member member
@@ -217,7 +217,7 @@ cdef void _reply_some_of_few(Request request, const char* record, int64_t count)
 
 
 cdef void _reply_few(Request request, const char* record, int64_t count) noexcept nogil:
-    """`count` members of a big set that has far more."""
+    """Replies with `count` members of a big set that has far more."""
     cdef Index drawn
     cdef Member member
     open_index(&drawn, count)
@@ -230,7 +230,7 @@ cdef void _reply_few(Request request, const char* record, int64_t count) noexcep
 
 
 cdef void _reply_many(Request request, const char* record, int64_t count) noexcept nogil:
-    """`count` members of a big set that has not many more, in one walk."""
+    """Replies with `count` members of a big set that has not many more, in one pass."""
     cdef Cursor cursor
     cdef Member member
     cdef size_t left = set_length(record)
@@ -242,7 +242,7 @@ cdef void _reply_many(Request request, const char* record, int64_t count) noexce
         left -= 1
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_SETS = {"group": "set", "categories": ["set"], "tips": ["nondeterministic_output"]}

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of the group set on one set, and SMOVE. Random members are in choice.pyx, unions and their kin in algebra.pyx.
+"""Commands on a single set, and SMOVE. Random members are in choice.pyx, set operations in algebra.pyx.
 
-A set whose last member goes takes its key with it.
+Removing the last member removes the key.
 
 Source: the pages of these commands; t_set.c of Redis 7.2 for the order of checks.
 """
@@ -28,8 +28,8 @@ from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, READONLY, 
 
 
 cdef enum:
-    BATCH = 16  # members that are looked for at the same time
-    FEW = 16  # members that are stored at one go
+    BATCH = 16  # members per batch of lookups
+    FEW = 16  # the most members for which a new set is built in one go
     FEW_BYTES = 1024
 
 cdef const char* NO_MEMBERS = b"\0\0\0\0"
@@ -50,7 +50,7 @@ cdef int sadd(Request request) noexcept nogil:
 
 
 cdef int _add_words(Request request, Key* key, int word, int end) noexcept nogil:
-    """Adds the members that are named from `word` to before `end` to a set, which may yet have to be made; how many are new."""
+    """Adds the arguments from `word` up to `end` to a set, created if needed; returns how many are new."""
     cdef Member[BATCH] members
     cdef int added = 0, count, nth
     if key.record != NULL:
@@ -68,7 +68,7 @@ cdef int _add_words(Request request, Key* key, int word, int end) noexcept nogil
 
 
 cdef int _take_words(Request request, int* word, int end, const char* record, Member* members) noexcept nogil:
-    """The next members that are named, up to BATCH; what they will touch of a set is brought near."""
+    """Reads up to BATCH members from the arguments, and prefetches their entries in the set."""
     cdef int count = 0
     while count < BATCH and word[0] < end:
         member_at(request, word[0], &members[count])
@@ -80,7 +80,7 @@ cdef int _take_words(Request request, int* word, int end, const char* record, Me
 
 
 cdef void _create(Request request, Key* key, int word, int end) noexcept nogil:
-    """Stores an empty set for a key that is not there, in the form that SADD of these members begins with."""
+    """Stores an empty set at a missing key, in the encoding that SADD of these members starts with."""
     cdef int64_t number
     cdef BigSet* set
     if end - word <= request.db.small.set_ints and parse_integer(request.words[word], request.sizes[word], &number):
@@ -93,7 +93,7 @@ cdef void _create(Request request, Key* key, int word, int end) noexcept nogil:
 
 
 cdef int _create_few(Request request, Key* key, int first, int end) noexcept nogil:
-    """Stores a new set of few members at one go; how many they are, 0 where that is not to be."""
+    """Builds a new set of few members in one go; returns its size, or 0 if that is not possible."""
     cdef char[FEW_BYTES] value
     cdef char* behind = &value[COUNT_BYTES]
     cdef int word, count = _create_few_ints(request, key, first, end)
@@ -116,7 +116,7 @@ cdef int _create_few(Request request, Key* key, int first, int end) noexcept nog
 
 
 cdef int _create_few_ints(Request request, Key* key, int first, int end) noexcept nogil:
-    """The same where all are integers."""
+    """Like `_create_few`, if all members are integers."""
     cdef int64_t[FEW] numbers
     cdef char[8 * FEW] value
     cdef int64_t number
@@ -136,7 +136,7 @@ cdef int _create_few_ints(Request request, Key* key, int first, int end) noexcep
         count += 1
         width = max(width, width_for(number))
     for at in range(count):
-        memcpy(&value[width * at], &numbers[at], width)  # the lowest bytes stand first
+        memcpy(&value[width * at], &numbers[at], width)  # little-endian
     request.put(key, ints_kind(width), value, width * count)
     return count
 
@@ -167,7 +167,7 @@ cdef int smove(Request request) noexcept nogil:
         return request.reply_integer(0)
     if find_set(request, &target, 2) == REFUSED:
         return 0
-    if request.has_expired:  # which moves entries
+    if request.has_expired:  # removing an expired key moves entries
         request.find(&source, 1)
     member_at(request, 3, &member)
     if source.record == target.record:
@@ -264,7 +264,7 @@ cdef int sscan(Request request) noexcept nogil:
     return 0
 
 
-# What these commands are: node.registry.spec
+# Command declarations: see node.registry.spec
 
 
 OF_SETS = {"group": "set", "categories": ["set"]}

@@ -1,4 +1,4 @@
-"""What the commands of sets share: see common.pyx."""
+"""Helpers shared by the set commands: see common.pyx."""
 
 from node.engine.request cimport Key, Request
 from node.engine.sets.value cimport Draft, Member
@@ -15,5 +15,5 @@ cdef void reply_all(Request request, const char* record) noexcept nogil
 
 
 cdef inline char set_head(Request request) noexcept nogil:
-    """What a set of replies begins with."""
+    """The type byte of a set reply."""
     return c"*" if request.version == 2 else c"~"

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the commands of sets share: the set at a key, its last member's end, replies of members."""
+"""Helpers shared by the set commands: looking up sets, removing empty ones, replying with members."""
 
 from node.engine.request cimport of_type
 from node.engine.sets.value cimport Cursor, close_draft, finish_draft, is_set, next_member, open_cursor, set_length
@@ -10,19 +10,19 @@ from node.engine.values cimport release
 
 
 cdef int read_set(Request request, Key* key, int word) noexcept nogil:
-    """The set whose key stands at `word`, for reading: FOUND, MISSING, or REFUSED for a key of another type."""
+    """Looks up the set in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
     request.read(key, word)
     return of_type(request, key, is_set)
 
 
 cdef int find_set(Request request, Key* key, int word) noexcept nogil:
-    """The same for a command that changes it, which is no hit and no miss."""
+    """Like `read_set`, for write commands: counts neither a hit nor a miss."""
     request.find(key, word)
     return of_type(request, key, is_set)
 
 
 cdef bint drop_if_empty(Request request, Key* key) noexcept nogil:
-    """Removes the key of a set that has lost its last member; whether it has."""
+    """Removes the key if its set is empty; returns whether it did."""
     if set_length(key.record):
         return False
     request.remove(key)
@@ -30,7 +30,7 @@ cdef bint drop_if_empty(Request request, Key* key) noexcept nogil:
 
 
 cdef int store_set(Request request, int word, Draft* draft, const char* event) noexcept nogil:
-    """Stores the outcome of a command in place of anything; an empty one removes the key. Replies how many members it has."""
+    """Stores a result over any existing value; an empty result removes the key. Replies with its size."""
     cdef Key key
     cdef const void* value
     cdef size_t size
@@ -52,7 +52,7 @@ cdef int store_set(Request request, int word, Draft* draft, const char* event) n
 
 
 cdef void member_at(Request request, int word, Member* member) noexcept nogil:
-    """The one that a word names."""
+    """Makes a `Member` from argument `word`."""
     member.text, member.size, member.hashed = request.words[word], request.sizes[word], 0
 
 
@@ -64,7 +64,7 @@ cdef void reply_member(Request request, const Member* member) noexcept nogil:
 
 
 cdef void reply_all(Request request, const char* record) noexcept nogil:
-    """Each member."""
+    """Replies with every member."""
     cdef Cursor cursor
     cdef Member member
     open_cursor(&cursor, record)

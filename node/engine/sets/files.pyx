@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sets in RDB files: members one by one or packed, or integers in ascending order behind how many bytes each has and their number.
+"""Sets in RDB files: members one by one, packed, or as an intset (width, count, then ascending integers).
 
 Source: rdb.c of Redis 2.6 to 8.8; intset.c.
 """
@@ -47,7 +47,7 @@ cdef void _save_ints(const char* record, Saving* to) noexcept nogil:
 
 
 cdef void _save_members(const char* record, Saving* to) noexcept nogil:
-    """Those of a table from where `to` stands on."""
+    """Writes the members of a big set, resuming at the position saved in `to`."""
     cdef const char* member
     cdef int left = STEP_ELEMENTS
     to.goes_on = False
@@ -82,7 +82,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
 
 
 cdef bint _load_ints(Input* data, const Limits* limits, Loaded* value) noexcept nogil:
-    """Where they are too many they become a table at once, as in Redis."""
+    """Loads an intset. One with too many members becomes a table directly, as in Redis."""
     cdef Limits strict = limits[0]
     cdef const unsigned char* numbers
     cdef uint64_t count, at
@@ -122,7 +122,7 @@ cdef void _finish(Draft* draft, const Limits* limits, Loaded* value) noexcept no
 
 
 cdef bint _load_small(Elements* members, Input* data, const Limits* limits, Loaded* value) noexcept nogil:
-    """Whatever it becomes. False for a set that is none, as `data` tells, or where a member seems to be there twice."""
+    """Loads into any encoding. False if the set is invalid (see `data`) or seems to have a duplicate."""
     cdef Draft draft
     cdef Member member
     cdef Text text
@@ -146,7 +146,7 @@ cdef bint _load_small(Elements* members, Input* data, const Limits* limits, Load
 
 
 cdef bint _load_big(Elements* members, Input* data, Loaded* value) noexcept nogil:
-    """Reads on, to the end or for a step."""
+    """Continues reading, to the end or for one step."""
     cdef BigSet* set = <BigSet*> value.draft
     cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD
     cdef Filling filling

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sets for Python code, which reads them to sort, to write files, to tell of them, and makes them from files."""
+"""Sets for Python code, which sorts, saves, inspects and loads them."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
@@ -25,11 +25,11 @@ cdef Member _member(bytes text):
 
 
 cdef class Set(Held):
-    """Byte strings, each of which is there once."""
+    """A set of distinct byte strings."""
 
     @classmethod
     def from_members(cls, members, limits):
-        """A set of members of which some may be the same, in the most compact encoding allowed."""
+        """A set in the most compact encoding allowed. `members` may contain duplicates."""
         cdef Set made = Set()
         cdef Limits small = limits_of(limits)
         cdef Draft draft
@@ -64,7 +64,7 @@ cdef class Set(Held):
         return has_member(self.record, &member)
 
     def members(self):
-        """All: integers in ascending order, of other small sets in the order in which they came."""
+        """All members: ascending for an intset, in insertion order for other small sets."""
         cdef Cursor cursor
         cdef Member member
         cdef char[DIGITS_MAX] digits
@@ -76,14 +76,14 @@ cdef class Set(Held):
         return found
 
     cdef Key _key(self, uint64_t* entry):
-        """The set as a handler has it, whose record stands at `entry`."""
+        """A `Key` for this set, as handlers use it, with `entry` as its table entry."""
         cdef Key key
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key
 
     def add(self, bytes text not None, limits):
-        """False when it is there already."""
+        """Adds a member; False if it is already present."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         cdef Limits small = limits_of(limits)

@@ -15,37 +15,37 @@ from node.engine.table cimport Table, following
 from node.engine.values cimport Type, Value
 
 cdef enum:
-    PACKED_SET = PACKED | 128  # kind and type of a record that has a small one of strings
+    PACKED_SET = PACKED | 128  # kind and type bits of a record with a small set of strings
 
     COUNT_BYTES = 4
     DIGITS_MAX = 20
 
 
-cdef struct BigSet:  # a big one
+cdef struct BigSet:
     Value head
     Table table  # members, which have no value
 
 
 cdef struct Member:
-    const char* text  # NULL: it is the number
+    const char* text  # NULL: the member is `number`
     size_t size
     int64_t number
-    uint64_t hashed  # the text's `hash_of`; 0: nobody has worked it out
+    uint64_t hashed  # the text's `hash_of`; 0: not computed yet
 
 
-cdef struct Cursor:  # goes over members
+cdef struct Cursor:  # iterates over members
     size_t left
-    const char* item  # the next one of a small set
-    int width  # of an integer; 0: they are strings
-    const Table* table  # NULL: of a small set
+    const char* item  # the next member of a small set
+    int width  # bytes per integer; 0: the members are strings
+    const Table* table  # NULL for a small set
     size_t bucket, place
 
 
-cdef struct Draft:  # a set that is being made of members which are all different; zeros: an empty one
-    Buffer items  # behind room for their count
+cdef struct Draft:  # builds a set from distinct members; all zeros: empty
+    Buffer items  # starts with space for their count
     int64_t count, longest
-    bint has_words  # not all are integers
-    BigSet* big  # has them all, once they are too many or too long
+    bint has_words  # some member is not an integer
+    BigSet* big  # holds all members once they are too many or too long
 
 
 cdef Type set_type
@@ -87,22 +87,22 @@ cdef inline const char* items_end(const char* record) noexcept nogil:
 
 
 cdef inline int width_of(const char* record) noexcept nogil:
-    """How many bytes each has."""
+    """The bytes per integer."""
     return 2 << ((record[0] & TYPE) >> 6)
 
 
 cdef inline int ints_kind(int width) noexcept nogil:
-    """Kind and type of a record of integers of so many bytes."""
+    """The kind and type bits of a record with integers of `width` bytes."""
     return INTS | (width >> 2) << 6
 
 
 cdef inline int width_for(int64_t number) noexcept nogil:
-    """How many bytes it needs."""
+    """The bytes needed for this number."""
     return 2 if -0x8000 <= number <= 0x7FFF else 4 if -0x80000000ll <= number <= 0x7FFFFFFFll else 8
 
 
 cdef inline int64_t integer_in(const char* numbers, int width, size_t index) noexcept nogil:
-    """One of many that have so many bytes each. They are not aligned."""
+    """Reads from an unaligned array of integers of `width` bytes."""
     cdef int16_t short_one
     cdef int32_t middle
     cdef int64_t number
@@ -126,13 +126,13 @@ cdef inline size_t set_length(const char* record) noexcept nogil:
 
 
 cdef inline void spell(Member* member, char* digits) noexcept nogil:
-    """Gives a number its text, for which there is room."""
+    """Formats an integer member into `digits` and makes that its text."""
     if member.text == NULL:
         member.text, member.size = digits, write_integer(digits, member.number)
 
 
 cdef inline bint next_member(Cursor* cursor, Member* member) noexcept nogil:
-    """The member at the cursor, which moves on; False at the end."""
+    """Reads the next member and advances the cursor; False at the end."""
     cdef const char* record
     if not cursor.left:
         return False

@@ -1,13 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sets: strings of which each is there once.
+"""Sets of distinct strings.
 
-A small one is in its record: integers in ascending order, each as wide as the widest needs, or
+A small set is stored in its record: as ascending integers, all as wide as the widest, or as
 
     count       4 bytes
-    members     one behind the other (items.pxd), in the order in which they came
+    members     in insertion order (items.pxd)
 
-A big one is a table. Integers become strings with a member that is none, and a table where they are too many; a table never
-becomes small again, as in Redis, whose limits hold here: OBJECT ENCODING answers intset, listpack and hashtable.
+A big set is a table. A set of integers converts to strings when it gets a non-integer member, and to a table
+when it gets too many members. As in Redis, a table never becomes small again. The limits are Redis's too:
+OBJECT ENCODING reports intset, listpack or hashtable.
 
 Source: the pages of the set commands; t_set.c of Redis 7.2 for when encodings change.
 """
@@ -52,7 +53,7 @@ cdef void open_cursor(Cursor* cursor, const char* record) noexcept nogil:
 
 
 cdef void approach_members(const char* record, Member* members, int count) noexcept nogil:
-    """Brings what `has_member` and others will touch for these into the processor's cache, for all at the same time."""
+    """Prefetches, for all these members together, the memory that `has_member` and the like will touch."""
     cdef const Table* table
     cdef Member spelled
     cdef char[DIGITS_MAX] digits
@@ -76,7 +77,7 @@ cdef inline uint64_t _hash(const Member* member) noexcept nogil:
 
 
 cdef bint _find_int(const char* record, int64_t number, size_t* place) noexcept nogil:
-    """Whether a number is there, and where it is, or belongs."""
+    """Whether a number is present. Sets `place` to its index, or to where it would be inserted."""
     cdef size_t low = 0, high = set_length(record), middle, count = high
     cdef const char* numbers = value_of(record)
     cdef int width = width_of(record)
@@ -105,7 +106,7 @@ cdef bint has_member(const char* record, const Member* member) noexcept nogil:
 
 
 cdef void random_member(const char* record, Member* member, uint64_t* random) noexcept nogil:
-    """A member, each with the same chance. There must be one."""
+    """Picks a uniformly random member. The set must not be empty."""
     cdef const char* item
     cdef size_t rank
     member.hashed = 0
@@ -128,7 +129,7 @@ cdef void random_member(const char* record, Member* member, uint64_t* random) no
 
 
 cdef void become(Key* key, int kind, const void* value, size_t size) noexcept nogil:
-    """Another form of the same set takes the place of the one in the record."""
+    """Replaces the record's value with another encoding of the set."""
     replace(key.entry, changed_record(key.record, kind, <const char*> value, size))
     key.record = record_at(key.entry)
 
@@ -151,7 +152,7 @@ cdef bint _add_big(BigSet* set, const char* text, size_t size, uint64_t hashed) 
 
 
 cdef void _make_big(Key* key) noexcept nogil:
-    """Gives a small set a table."""
+    """Converts a small set to a big one."""
     cdef BigSet* set = new_set()
     cdef Cursor cursor
     cdef Member member
@@ -164,7 +165,7 @@ cdef void _make_big(Key* key) noexcept nogil:
 
 
 cdef void _make_strings(Key* key, const Limits* limits, size_t size) noexcept nogil:
-    """Integers get the form of strings, of which one more is to come that is so long."""
+    """Converts a set of integers to strings, before a member of `size` bytes is added."""
     cdef Draft draft
     cdef Cursor cursor
     cdef Member member
@@ -196,7 +197,7 @@ cdef bint _add_int(Key* key, const Limits* limits, int64_t number) noexcept nogi
         wider = changed_record(old, ints_kind(needed), NULL, needed * count)
         for at in range(count):
             each = integer_in(value_of(old), width, at)
-            memcpy(value_of(wider) + needed * at, &each, needed)  # the lowest bytes stand first
+            memcpy(value_of(wider) + needed * at, &each, needed)  # little-endian
         replace(key.entry, wider)
         key.record = wider
         width = needed
@@ -208,7 +209,7 @@ cdef bint _add_int(Key* key, const Limits* limits, int64_t number) noexcept nogi
 
 
 cdef bint add_member(Key* key, const Limits* limits, const Member* member) noexcept nogil:
-    """Adds a member, which has a text; False when it is there. The set changes its form beyond the limits."""
+    """Adds a member, which must have a text; False if present. Converts a set that exceeds the limits."""
     cdef int64_t number
     cdef size_t place
     if has_ints(key.record):
@@ -229,7 +230,7 @@ cdef bint add_member(Key* key, const Limits* limits, const Member* member) noexc
 
 
 cdef bint remove_member(Key* key, const Member* member) noexcept nogil:
-    """False when it is not there."""
+    """False if the member is missing."""
     cdef char[DIGITS_MAX] digits
     cdef Member spelled = member[0]
     cdef const char* item
@@ -260,7 +261,7 @@ cdef bint remove_member(Key* key, const Member* member) noexcept nogil:
 
 
 cdef void expect_members(Key* key, const Limits* limits, int64_t count) noexcept nogil:
-    """Called before so many are added, as SADD does: very many make it a big set at once."""
+    """Call before adding `count` members, as SADD does. A count above the limit makes the set big at once."""
     if not is_big(key.record) and count > (limits.set_ints if has_ints(key.record) else limits.set_entries):
         _make_big(key)
 
@@ -269,7 +270,7 @@ cdef void expect_members(Key* key, const Limits* limits, int64_t count) noexcept
 
 
 cdef BigSet* new_set() noexcept nogil:
-    """An empty big one, with one owner."""
+    """An empty big set with one owner."""
     cdef BigSet* set = <BigSet*> allocate(sizeof(BigSet))
     set.head.type, set.head.owners = &set_type, 1
     open_table(&set.table)
@@ -277,7 +278,7 @@ cdef BigSet* new_set() noexcept nogil:
 
 
 cdef void draft_member(Draft* draft, const Limits* limits, const Member* member) noexcept nogil:
-    """Adds a member that is not there."""
+    """Adds a member that is not yet present."""
     cdef Member spelled = member[0]
     cdef char[DIGITS_MAX] digits
     cdef int64_t number
@@ -312,7 +313,7 @@ cdef void _enlarge(Draft* draft) noexcept nogil:
 
 
 cdef int finish_draft(Draft* draft, const Limits* limits, const void** value, size_t* size) noexcept nogil:
-    """The set in its most compact form: returns the kind of its record and the value there, which holds until `close_draft`."""
+    """Produces the most compact record value and returns its kind. The value is valid until `close_draft`."""
     cdef uint32_t count = <uint32_t> draft.count
     if draft.big != NULL:
         value[0], size[0] = &draft.big, 8
@@ -359,7 +360,7 @@ cdef int _compare_ints(const void* one, const void* other) noexcept nogil:
 
 
 cdef void close_draft(Draft* draft) noexcept nogil:
-    """Frees what the draft has; a big set is its owner's."""
+    """Frees the draft's buffer. A big set is left to its owner."""
     close(&draft.items)
 
 

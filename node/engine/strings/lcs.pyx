@@ -9,7 +9,7 @@ Backtracking takes the same turns as Redis; otherwise it would find another subs
 a match it goes up and left. Otherwise it goes left, unless the length grows in this column: then only the
 cell above keeps the length.
 
-Source: the LCS page; the bit vectors are from H. Hyyrö, "Bit-parallel LCS-length computation revisited", 2004.
+Source: the LCS page; H. Hyyrö, "Bit-parallel LCS-length computation revisited", 2004, for the bit vectors.
 """
 
 from libc.stdint cimport int64_t, uint64_t
