@@ -1,10 +1,10 @@
 """Which commands a selector allows.
 
-Kept is what is said of all commands that there are and ever will be (`future`: modules may bring more), and
-the exceptions to that. A command that is not allowed may still be with certain first arguments.
+We store a default for all commands, present and future (`future`: modules may add more), and the exceptions
+to it. A denied command may still be allowed with certain first arguments.
 
-Most users of a server have the same commands as others, however many there are, and these would take most of
-a user's memory. So users share them: what is in use is never changed, only copied (`node.acl.rules`).
+However many users a server has, most have the same command set as others, and these sets would take most of
+a user's memory. So users share them: a set in use is never changed, only copied (`node.acl.rules`).
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from node.registry.spec import Flag
 
 
 class Commands:
-    """Changed by node.acl.rules alone, while no selector has it yet."""
+    """Only node.acl.rules changes an instance, and only before any selector uses it."""
 
     __slots__ = ("all", "exceptions", "first_arguments", "future", "rules")
 
     def __init__(self, *, future: bool = False) -> None:
-        self.all = future  # and no exception was ever made since
+        self.all = future  # cleared for good once any command is denied
         self.future = future
         self.exceptions: set[bytes] = set()
         self.first_arguments: dict[bytes, list[bytes]] = {}
-        self.rules: list[bytes] = []  # as they were said, less those that others have overruled
+        self.rules: list[bytes] = []  # as given, except those that later rules overrode
 
     def copy(self) -> Commands:
-        """One that may be changed."""
+        """A copy that may be changed."""
         other = Commands()
         other.all, other.future = self.all, self.future
         other.exceptions = set(self.exceptions)
@@ -35,7 +35,7 @@ class Commands:
         return other
 
     def allow(self, command: Command, allowed: bool) -> None:
-        """Makes or ends an exception."""
+        """Adds or removes an exception."""
         if allowed == self.future:
             self.exceptions.discard(command.name)
         else:
@@ -44,7 +44,7 @@ class Commands:
             self.all = False
 
     def note(self, text: bytes, allowed: bool) -> None:
-        """Keeps a rule for the description, in place of those that it overrules."""
+        """Records a rule for `describe`, replacing the rules that it overrides."""
         kept = [rule for rule in self.rules if rule[1:] != text and not rule[1:].startswith(text + b"|")]
         self.rules = [*kept, (b"+" if allowed else b"-") + text]
 
@@ -56,13 +56,13 @@ class Commands:
         return (name in self.exceptions) != self.future
 
     def allows_with(self, command: Command, argv: list[bytes]) -> bool:
-        """Whether it is allowed with these."""
+        """Whether the command is allowed with these arguments."""
         if self.allows(command):
             return True
         return len(argv) > 1 and argv[1].lower() in self.first_arguments.get(command.name, ())
 
     def describe(self) -> bytes:
-        """In the words of rules."""
+        """The set in ACL rule syntax."""
         return b" ".join([b"+@all" if self.future else b"-@all", *self.rules])
 
 

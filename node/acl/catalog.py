@@ -1,6 +1,6 @@
-"""The commands as rules name them, and the categories they form.
+"""Commands by the names that rules use, and their categories.
 
-Taken from the declarations before any rename-command, so that rules hold whatever commands are called.
+Built from the declarations before any rename-command, so that renaming a command does not affect rules.
 
 Source: https://redis.io/docs/management/security/acl/, "Command categories"
 """
@@ -21,7 +21,7 @@ CATEGORIES = (
 
 
 class Catalog:
-    """Commands by name, and by category; put together when the first rule asks."""
+    """Commands by name and by category; built when the first rule needs them."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -41,7 +41,7 @@ class Catalog:
         return members
 
     def find(self, name: bytes) -> Command | None:
-        """By full name, `get` or `config|set`, in any case."""
+        """Looks up a command by its full name (`get`, `config|set`), ignoring case."""
         return self._commands.get(name.upper())
 
     def members(self, category: bytes) -> list[Command] | None:
@@ -53,6 +53,6 @@ class Catalog:
 
 
 def family(command: Command) -> Iterable[Command]:
-    """The command and its subcommands: a rule for a container is one for all that it contains."""
+    """The command and its subcommands: a rule for a container applies to all of them."""
     yield command
     yield from (command.subcommands or {}).values()

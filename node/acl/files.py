@@ -1,8 +1,8 @@
 """Users in files: aclfile, which ACL LOAD reads and ACL SAVE writes, and `user` lines of redis.conf.
 
-A file counts as a whole: whatever is wrong in it is told at once, with the numbers of lines, and nothing of
-it is taken. Words are separated by spaces, without quotes. Comments, which Redis refuses, are lines that
-begin with `#`, and what follows a `#` that stands alone; ACL SAVE keeps the lines.
+A file is loaded as a whole: all its errors are reported together, with line numbers, and then none of it is
+applied. Words are separated by spaces, without quotes. Unlike Redis, we allow comments: lines that start with
+`#`, and anything after a `#` that stands alone. ACL SAVE keeps the comment lines.
 
 Source: https://redis.io/docs/management/security/acl/, "Use an external ACL file"
 """
@@ -17,11 +17,11 @@ from node.base.text_files import TextError, decoded, lookalike
 
 
 class AclFileError(Exception):
-    """A file cannot be read, or its lines are wrong: the text tells all that is."""
+    """The file cannot be read or has invalid lines; the message lists every error."""
 
 
 def read_users(path: str, shown: str, rules: Rules) -> dict[bytes, User]:
-    """The users of a file by name; `shown` is how messages call it. Raises AclFileError."""
+    """The users in a file, by name; `shown` is the file's name in messages. Raises AclFileError."""
     try:
         with open(path, "rb") as file:
             text = decoded(file.read())
@@ -46,7 +46,7 @@ def read_users(path: str, shown: str, rules: Rules) -> dict[bytes, User]:
 
 
 def saved_text(old: bytes, users: Iterable[User]) -> bytes:
-    """What ACL SAVE writes: a line for each user, and before it the comments that stood before its line."""
+    """The text that ACL SAVE writes: one line per user, after the comments that preceded it in `old`."""
     comments: dict[bytes, list[bytes]] = {}
     waiting: list[bytes] = []
     for line in old.split(b"\n"):
@@ -63,7 +63,7 @@ def saved_text(old: bytes, users: Iterable[User]) -> bytes:
 def _read_line(
     words: list[bytes], place: str, number: int, users: dict[bytes, User], rules: Rules
 ) -> Iterable[str]:
-    """Adds the user of a line; tells what is wrong with it."""
+    """Adds the user that a line declares; yields the line's errors."""
     if words[0] != b"user" or len(words) < 2:
         yield f"{place} should start with user keyword followed by the username."
         return
@@ -87,7 +87,7 @@ def _read_line(
         except UnknownNameError as unknown:
             yield f"{place}: Error in applying operation '{_text(rule)}': {unknown}."
         except RuleError as refused:
-            if not told:  # what follows may be wrong because of the first
+            if not told:  # later errors may result from the first
                 yield f"{place}: {refused}."
             told = True
 

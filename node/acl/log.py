@@ -1,7 +1,7 @@
-"""What was denied: counters for INFO, and the entries of ACL LOG.
+"""Denials: counters for INFO, and the entries of ACL LOG.
 
-A denial that is much like one of the ten newest entries counts there, within a minute, so that a client which
-tries again and again fills one entry and not the log.
+A denial that matches one of the ten newest entries within a minute is counted in that entry, so that a client
+that keeps retrying fills one entry and not the whole log.
 
 Source: https://redis.io/commands/acl-log/
 """
@@ -44,7 +44,7 @@ class Entry:
 
 
 class AclLog:
-    """The newest entries first, at most as many as acllog-max-len says."""
+    """At most acllog-max-len entries, newest first."""
 
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit

@@ -1,4 +1,4 @@
-"""Rules, as ACL SETUSER, aclfile and redis.conf have them → changes of a user.
+"""Applies rules from ACL SETUSER, aclfile and redis.conf to a user.
 
     on off nopass >word #hash <word !hash resetpass reset sanitize-payload skip-sanitize-payload
     ~pattern %R~pattern %W~pattern allkeys resetkeys   &pattern allchannels resetchannels
@@ -6,7 +6,7 @@
     +command -command +command|subcommand +command|argument +@category -@category allcommands nocommands
     (rules of a selector) clearselectors
 
-Rules are applied in order, to a copy: a user changes by all of them or by none.
+Rules are applied in order, to a copy of the user: either all of them take effect or none does.
 
 Source: https://redis.io/docs/management/security/acl/, "ACL rules"; Valkey 9.1 for databases
 """
@@ -40,7 +40,7 @@ _CHANNELS_AFTER_ALL = (
 
 
 class RuleError(Exception):
-    """A rule is refused; the text says why, and never what: it may be a password."""
+    """A rule is invalid. The message gives the reason but never the rule, which may be a password."""
 
 
 class UnknownNameError(RuleError):
@@ -55,7 +55,7 @@ def _syntax_error() -> RuleError:
 
 
 def valid_name(name: bytes) -> bool:
-    """Whether a user may be called so."""
+    """Whether `name` is a valid user name."""
     return _NO_PATTERN.search(name) is None
 
 
@@ -68,7 +68,7 @@ class UnmatchedError(Exception):
 
 
 def merged(words: Sequence[bytes]) -> list[bytes]:
-    """The words with each selector, which may be spread over several, as one. Raises UnmatchedError."""
+    """Joins each selector that spans several words into one word. Raises UnmatchedError."""
     whole: list[bytes] = []
     opened: list[bytes] = []
     for word in words:
@@ -87,12 +87,12 @@ def merged(words: Sequence[bytes]) -> list[bytes]:
 
 
 class Rules:
-    """The grammar, over a catalog. `new_users_use_all_channels` is acl-pubsub-default."""
+    """Parses and applies rules against a catalog. `new_users_use_all_channels` is acl-pubsub-default."""
 
     def __init__(self, catalog: Catalog, new_users_use_all_channels: Callable[[], bool]) -> None:
         self._catalog = catalog
         self._all_channels = new_users_use_all_channels
-        self._known: dict[tuple[Commands, bytes], Commands] = {}  # what a rule makes of the ones before it
+        self._known: dict[tuple[Commands, bytes], Commands] = {}  # cache: (command set, rule) → result
 
     def new_user(self, name: bytes) -> User:
         user = User(name)
@@ -100,7 +100,7 @@ class Rules:
         return user
 
     def apply(self, user: User, rule: bytes) -> None:
-        """Changes `user` by one rule. Raises RuleError, and has changed nothing then."""
+        """Applies one rule to `user`. Raises RuleError, in which case nothing has changed."""
         if not rule:
             return
         switch = _SWITCHES.get(rule.lower())
@@ -124,8 +124,8 @@ class Rules:
             self._apply_to(user.own, rule)
 
     def commands_again(self, before: Commands) -> Commands:
-        """There are other commands than when the rules were said. A rule for one that is gone is kept: its
-        module may be loaded again.
+        """Reapplies the rules after commands were added or removed. A rule for a removed command is kept,
+        because its module may be loaded again.
         """
         again = Commands(future=before.future)
         for rule in before.rules:
@@ -167,7 +167,7 @@ class Rules:
     # Commands
 
     def _changed(self, commands: Commands, rule: bytes) -> Commands:
-        """After one more rule: the same for all users who have the same rules."""
+        """The command set after one more rule; users with the same rules share the result."""
         known = self._known.get((commands, rule))
         if known is None:
             known = commands.copy()
@@ -225,7 +225,7 @@ class Rules:
 
 
 def _digest(rule: bytes, plain_sign: bytes) -> bytes:
-    """The hash that is meant by a password, or by a hash. Raises RuleError."""
+    """The password hash for a rule that gives either a password or a hash. Raises RuleError."""
     if rule[:1] == plain_sign:
         return password_hash(rule[1:])
     if _HASH.fullmatch(rule[1:]) is None:
@@ -269,7 +269,7 @@ def _databases(text: bytes) -> frozenset[int]:
     return numbers
 
 
-# Rules that are one word
+# One-word rules
 
 
 def _enable(user: User) -> None:

@@ -1,8 +1,8 @@
-"""A selector: commands, keys, channels and databases that go together. A user may do what one of its
-selectors allows.
+"""A selector: commands, keys, channels and databases that are allowed together. A user may run a request if
+any one of its selectors allows it.
 
-There may be a hundred thousand users, so little is kept of each: patterns of keys are compiled when they are
-first needed, and commands are shared (`node.acl.allowed`).
+There may be a hundred thousand users, so each is kept small: key patterns are compiled on first use, and
+command sets are shared (`node.acl.allowed`).
 
 Source: https://redis.io/docs/management/security/acl/, "Selectors"
 """
@@ -17,7 +17,7 @@ from node.values.glob import Matcher, compile_glob
 
 
 class Reason(IntEnum):
-    """Why something is denied. Of several selectors' reasons the greatest is told: the nearest to a yes."""
+    """Why a request is denied. If selectors differ, the highest reason is reported: it came closest."""
 
     DATABASE = 0
     COMMAND = 1
@@ -28,13 +28,13 @@ class Reason(IntEnum):
 
 
 Hindrance = tuple[Reason, int]
-"""The reason, and the place in the request of what is not allowed (0 for the command)."""
+"""The reason, and the index of the denied argument (0 for the command)."""
 
 _PREFIXES = {Access.ALL: b"~", Access.READ: b"%R~", Access.WRITE: b"%W~"}
 
 
 class Selector:
-    """What it allows. Changed by node.acl.rules alone."""
+    """The permissions of one selector. Only node.acl.rules changes them."""
 
     __slots__ = ("_matchers", "all_channels", "all_keys", "channels", "commands", "databases", "keys")
 
@@ -45,7 +45,7 @@ class Selector:
         self.all_channels = False
         self.channels: dict[bytes, Matcher] = {}
         self.databases: frozenset[int] | None = None  # None: all
-        self._matchers: list[tuple[int, Matcher]] | None = []  # of the key patterns; None: to be made anew
+        self._matchers: list[tuple[int, Matcher]] | None = []  # compiled key patterns; None: stale
 
     def copy(self) -> Selector:
         other = Selector()
@@ -76,10 +76,10 @@ class Selector:
     def add_channel(self, pattern: bytes) -> None:
         self.channels[pattern] = compile_glob(pattern)
 
-    # Questions
+    # Checks
 
     def hindrance(self, request: Request) -> Hindrance | None:
-        """What this selector has against a request; None when it allows it."""
+        """Why this selector denies a request; None if it allows it."""
         if self.databases is not None:
             for at, number in request.databases:
                 if number not in self.databases:
@@ -110,7 +110,7 @@ class Selector:
         return allows_channel(self.channels, channel, use.is_pattern)
 
     def reads_every_key(self, name: bytes, database: int, written: bytes | None) -> bool:
-        """Whether the command of this name may read any key of a database, and write one."""
+        """Whether command `name` may read every key of a database, and write the key `written` if given."""
         if not self.commands.allows_named(name) or not (self.databases is None or database in self.databases):
             return False
         return self.all_keys or (
@@ -118,7 +118,7 @@ class Selector:
             and (written is None or self._allows_key(written, Access.WRITE.value))
         )
 
-    # Descriptions, in the words of rules
+    # Descriptions, in rule syntax
 
     def describe_keys(self) -> list[bytes]:
         if self.all_keys:
@@ -136,7 +136,7 @@ class Selector:
         )
 
     def describe(self) -> bytes:
-        """Nothing of databases where all are allowed: Redis does not know the word for that."""
+        """Omits databases if all are allowed, because Redis does not know `alldbs`."""
         words = self.describe_channels()
         if not self.all_channels:
             words.insert(0, b"resetchannels")
@@ -146,7 +146,7 @@ class Selector:
 
 
 def allows_channel(allowed: dict[bytes, Matcher], channel: bytes, is_pattern: bool) -> bool:
-    """Whether one of the patterns allowed covers a channel, or is the pattern itself."""
+    """Whether an allowed pattern matches the channel; a pattern must itself be one of those allowed."""
     if is_pattern:
         return channel in allowed
     return any(matches(channel) for matches in allowed.values())

@@ -1,13 +1,13 @@
 """Access control: who clients are, and what they may do.
 
-A session is always some user's: `default` before it logs in. Most users may do everything, and their sessions
-take the dispatcher's fast path. A session of a user that may not (`session.restricted`) takes the full one,
-where each of its requests is shown to the user's selectors. What the primary sends and what the AOF holds is
-nobody's request, and is not looked at.
+A session always belongs to a user: `default` until it logs in. Most users may do everything, and their
+sessions take the dispatcher's fast path. Sessions of other users (`session.restricted`) take the full path,
+which checks each request against the user's selectors. Commands from the primary and from the AOF belong to
+no user and are not checked.
 
-A change of a user holds at once: for the next command, for those queued in a transaction (asked again at
-EXEC) and for a wait that is about to end. Who may no longer listen to what it has subscribed to is
-disconnected, as is every client of a user that is deleted.
+A change to a user takes effect at once: for the next command, for commands queued in a transaction (checked
+again at EXEC) and for a blocked command that is about to be served. Clients are disconnected if their user is
+deleted, or if they lose access to a channel that they have subscribed to.
 
 Source: https://redis.io/docs/management/security/acl/
 """
@@ -43,7 +43,7 @@ from node.session.session import Session
 from node.values.glob import Matcher
 
 INTERNAL_USER = b"internal connection"
-"""As whom nodes of Redis 8 log in at other nodes. With a space in it, it is not a user's name."""
+"""The name that Redis 8 nodes log in with at other nodes. It contains a space, so no user can have it."""
 
 _NO_FILE = (
     b"ERR This Shoal instance is not configured to use an ACL file. You may want to specify users via the "
@@ -79,7 +79,7 @@ class Denial(NamedTuple):
     command: bytes
 
     def text(self) -> bytes:
-        """What the client is told, behind NOPERM; it names no keys, which others chose."""
+        """The error text after NOPERM. It names no keys, because others chose those names."""
         if self.reason is Reason.COMMAND:
             return b"User %b has no permissions to run the '%b' command" % (self.user, self.command)
         if self.reason is Reason.DATABASE:
@@ -88,7 +88,7 @@ class Denial(NamedTuple):
         return b"No permissions to access a %b" % kind
 
     def full_text(self) -> bytes:
-        """What ACL DRYRUN tells."""
+        """The text that ACL DRYRUN returns."""
         if self.reason is Reason.COMMAND:
             return self.text()
         if self.reason is Reason.DATABASE:
@@ -98,7 +98,7 @@ class Denial(NamedTuple):
 
 
 class Acl:
-    """The users of a node. `bind` comes before everything else."""
+    """The users of a node. `bind` must be called first."""
 
     def __init__(self, config: Config, log: Log, clock: Clock, clients: Clients) -> None:
         self._config = config
@@ -106,10 +106,10 @@ class Acl:
         self._clock = clock
         self._clients = clients
         self.users = {DEFAULT: default_user()}
-        self.on_change: list[Callable[[], None]] = []  # of users, or of what their rules mean
+        self.on_change: list[Callable[[], None]] = []  # users, or the meaning of their rules, changed
         self._node_user = default_user()  # replaced when the first node logs in
         self.node_secrets: Callable[[], set[bytes]] | None = (
-            None  # of the cluster's nodes; None: there is none
+            None  # the secrets of the cluster's nodes; None: no cluster
         )
         self.log = AclLog(lambda: config[ACLLOG_MAX_LEN])
         self._follow_password(config[REQUIREPASS])
@@ -117,12 +117,12 @@ class Acl:
         config.contribute("user", self._config_lines)
 
     def bind(self, table: Table) -> None:
-        """To be called with the table as it was declared, before commands are renamed, and again when there
-        are more: rules on categories are for these too.
+        """Call with the table as declared, before commands are renamed. Call again when commands are added,
+        because category rules apply to those too.
         """
         self.catalog = Catalog(table)
         self.rules = Rules(self.catalog, lambda: self._config[ACL_PUBSUB_DEFAULT] == "allchannels")
-        again: dict[Commands, Commands] = {}  # most users have the same as others
+        again: dict[Commands, Commands] = {}  # most users share their command set
         for user in self.users.values():
             for selector in user.selectors:
                 if selector.commands not in again:
@@ -136,13 +136,13 @@ class Acl:
             hear()
 
     def categories(self) -> list[str]:
-        """Those that rules may name, without the @."""
+        """The categories that rules may name, without the @."""
         return [name.decode() for name in self.catalog.categories()]
 
-    # At the start
+    # At startup
 
     def load_at_start(self, lines: Sequence[Line]) -> None:
-        """The users of `user` lines, or of aclfile. Raises ConfigFileError, AclFileError."""
+        """Loads the users from `user` lines or from aclfile. Raises ConfigFileError, AclFileError."""
         shown = self._config[ACLFILE]
         if shown and lines:
             raise ConfigFileError(_BOTH, lines[0])
@@ -162,8 +162,8 @@ class Acl:
         self._changed()
 
     def _weight(self, line: Line) -> int:
-        """Of several lines for one user the heaviest counts: CONFIG REWRITE writes what a file or the command
-        line said into the main file.
+        """Of several lines for one user, the one with the highest weight wins. This is needed because CONFIG
+        REWRITE copies users from other files and from the command line into the main file.
         """
         return (line.source == self._config.path) + 2 * (line.source == COMMAND_LINE)
 
@@ -185,7 +185,7 @@ class Acl:
             )
         self.users[name] = user
 
-    # Who
+    # Authentication
 
     @property
     def required(self) -> bool:
@@ -204,18 +204,18 @@ class Acl:
         return [self.users[name] for name in sorted(self.users)]
 
     def begin(self, session: Session) -> None:
-        """A new connection, or one after RESET, is `default`'s: logged in if that needs no password."""
+        """Assigns a new or RESET connection to `default`, logged in if that user needs no password."""
         self._become(session, DEFAULT, logged_in=not self.required)
 
     def authenticate(self, session: Session, name: bytes, password: bytes, command: bytes) -> bool:
-        """Logs `session` in; False, and nothing changed, when name or password are wrong.
+        """Logs `session` in. Returns False and changes nothing if the name or password is wrong.
 
-        `command` is the word that asked for it, for the log of denials. Raises CommandError when a node
+        `command` is the name of the requesting command, for the ACL log. Raises CommandError when a node
         cannot log in here.
         """
         if name == INTERNAL_USER:
             return self._authenticate_node(session, password, command)
-        given = password_hash(password)  # for no user too: the time tells nobody which there are
+        given = password_hash(password)  # for unknown users too, so timing does not reveal which exist
         user = self.users.get(name)
         if user is None or not user.accepts(given):
             self._note(session, Reason.AUTH, _context(session), command, name)
@@ -227,7 +227,7 @@ class Acl:
         return True
 
     def identify(self, session: Session, names: Sequence[bytes]) -> None:
-        """A new connection whose certificate vouches for `names` is the first user among them who is on."""
+        """Logs a new connection in as the first enabled user among the `names` in its certificate."""
         for name in names:
             user = self.users.get(name)
             if user is not None and user.enabled:
@@ -260,16 +260,16 @@ class Acl:
             session.transport.trust()
         session.update_guard()
 
-    # What
+    # Authorisation
 
     def denial(self, session: Session, command: Command, argv: list[bytes]) -> Denial | None:
-        """Why `session` may not run a request; None when it may. Nothing is noted."""
+        """Why `session` may not run a request; None if it may. Logs nothing."""
         if not session.restricted or session.from_primary:
             return None
         return self.denial_of(self._user_of(session), session, command, argv)
 
     def denial_of(self, user: User, session: Session, command: Command, argv: list[bytes]) -> Denial | None:
-        """Why `user` may not run a request where `session` is."""
+        """Why `user` may not run a request in the database that `session` has selected."""
         request = _request(session, command, argv)
         worst = (Reason.DATABASE, 0)
         for selector in user.selectors:
@@ -282,27 +282,27 @@ class Acl:
         return Denial(reason, what, user.name, command.title)
 
     def refusal(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
-        """The gate: the error's text for a request that may not run, noted in the log of denials."""
+        """The error text for a denied request, or None. Adds the denial to the ACL log."""
         denial = self.noted(session, command, argv, _context(session))
         return None if denial is None else b"NOPERM " + denial.text()
 
     def refusal_in_exec(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
-        """The same for what was queued while it was allowed."""
+        """Like `refusal`, for a command that was still allowed when it was queued."""
         denial = self.noted(session, command, argv, Context.MULTI)
         return None if denial is None else _NO_LONGER + _REASONS[denial.reason]
 
     def refusal_after_wait(self, session: Session, argv: list[bytes]) -> bytes | None:
-        """The same for a command that waited while the user's rights changed."""
+        """Like `refusal`, for a command that was blocked while the user's rights changed."""
         command = session.last_command
         return None if command is None else self.refusal(session, command, argv)
 
     def refusal_of_script(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
-        """The same for what a script of `session` asks for."""
+        """Like `refusal`, for a command called by a script of `session`."""
         denial = self.noted(session, command, argv, Context.LUA)
         return None if denial is None else b"NOPERM ACL failure in script: " + denial.text()
 
     def noted(self, session: Session, command: Command, argv: list[bytes], context: Context) -> Denial | None:
-        """As `denial`, and puts it in the log of denials."""
+        """Like `denial`, but also adds the denial to the ACL log."""
         denial = self.denial(session, command, argv)
         if denial is not None:
             self._note(session, denial.reason, context, denial.what, denial.user)
@@ -315,7 +315,7 @@ class Acl:
     # Changes
 
     def set_user(self, caller: Session, name: bytes, words: Sequence[bytes]) -> None:
-        """Makes or changes a user: by all of the rules, or by none. Raises CommandError."""
+        """Creates or changes a user, applying all of the rules or none. Raises CommandError."""
         if not valid_name(name):
             raise CommandError(b"ERR Usernames can't contain spaces or null characters")
         try:
@@ -337,7 +337,7 @@ class Acl:
             self._user_changed(before, user, caller)
 
     def delete_users(self, caller: Session, names: Iterable[bytes]) -> int:
-        """Returns how many there were; their clients are disconnected. Raises CommandError."""
+        """Deletes users and disconnects their clients; returns how many existed. Raises CommandError."""
         names = list(names)
         if DEFAULT in names:
             raise CommandError(b"ERR The 'default' user cannot be removed")
@@ -350,7 +350,7 @@ class Acl:
         return deleted
 
     def load(self, caller: Session) -> None:
-        """ACL LOAD: other users, or those that were when the file is wrong. Raises CommandError."""
+        """ACL LOAD: replaces the users, or keeps them if the file is invalid. Raises CommandError."""
         if not self._config[ACLFILE]:
             raise CommandError(_NO_FILE)
         try:
@@ -394,15 +394,15 @@ class Acl:
         self._changed()
 
     def _config_lines(self) -> Iterable[bytes]:
-        """What CONFIG REWRITE writes; nothing when a file has the users."""
+        """The lines for CONFIG REWRITE; empty if the users are in an ACL file."""
         return [] if self._config[ACLFILE] else [_config_line(user) for user in self.sorted_users()]
 
     # Clients
 
     def clients_by_password(self, user: User) -> dict[bytes, list[Session]]:
-        """By the hash of each password of a user who has logged in with it; also of one that is no more.
+        """The user's clients, by the hash of the password that they logged in with, even a removed one.
 
-        Replicas are not among them: nodes log in with masterauth.
+        Replicas are left out: nodes log in with masterauth.
         """
         found: dict[bytes, list[Session]] = {known: [] for known in user.passwords}
         for session in self._sessions_of(user.name):
@@ -455,7 +455,7 @@ def _text(word: bytes) -> str:
 
 
 def _lost_channels(before: User, user: User) -> dict[bytes, Matcher] | None:
-    """The channels that are allowed now, where some that were allowed before may be missing; else None."""
+    """The channel patterns allowed now, if the user may have lost access to some channel; else None."""
     if any(selector.all_channels for selector in user.selectors):
         return None
     allowed = {
@@ -469,7 +469,7 @@ def _lost_channels(before: User, user: User) -> dict[bytes, Matcher] | None:
 
 
 def _listens_beyond(session: Session, allowed: dict[bytes, Matcher]) -> bool:
-    """Whether the session has subscribed to what is not allowed any more."""
+    """Whether the session has a subscription that is no longer allowed."""
     mine = session.subscriptions
     if mine is None:
         return False
@@ -480,7 +480,7 @@ def _listens_beyond(session: Session, allowed: dict[bytes, Matcher]) -> bool:
 
 
 def _close(session: Session, caller: Session) -> None:
-    """At once, but the caller's when it has its reply."""
+    """Closes the connection at once, or after the reply if it is the caller's own."""
     if session is caller:
         session.close_after_reply()
     else:
@@ -488,6 +488,6 @@ def _close(session: Session, caller: Session) -> None:
 
 
 def _config_line(user: User) -> bytes:
-    """As a line of redis.conf, where quotes mean something."""
+    """The user as a redis.conf line, quoted where that syntax requires it."""
     words = user.line().split(b" ")
     return b" ".join([word if _PLAIN_WORD.fullmatch(word) else quote(word) for word in words])

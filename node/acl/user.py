@@ -1,6 +1,6 @@
 """A user: whether it may log in, with which passwords, and what it may do then.
 
-Passwords are kept as SHA-256 in hexadecimal digits, and compared in a time that tells nothing of them.
+Passwords are stored as hexadecimal SHA-256 hashes and compared in constant time.
 
 Source: https://redis.io/docs/management/security/acl/
 """
@@ -27,16 +27,16 @@ def password_hash(password: bytes) -> bytes:
 
 
 class Login(NamedTuple):
-    """When somebody logged in, and who; the connection may have ended since."""
+    """The time and session of a login; the connection may have closed since."""
 
     at_ms: int
     session: Session
 
 
 class User:
-    """Made off, and able to do nothing. The first selector is the user's own, others are in parentheses.
+    """A new user is disabled and has no rights. The first selector is its own; others are in parentheses.
 
-    `logins` has the last one with each password, by its hash.
+    `logins` holds the last login with each password, by password hash.
     """
 
     __slots__ = (
@@ -71,13 +71,13 @@ class User:
 
     @property
     def rights(self) -> Rights:
-        """What is known of them already; made for the first session of this user."""
+        """The cache of this user's permissions; created for its first session."""
         if self._rights is None:
             self._rights = Rights(self._allowance, self._reads_every_key)
         return self._rights
 
     def forget_rights(self) -> None:
-        """To be called when there are other commands, or rules have another meaning."""
+        """Call when the set of commands or the meaning of the rules has changed."""
         self._is_restricted = None
         if self._rights is not None:
             self._rights.forget()
@@ -88,14 +88,14 @@ class User:
 
     @property
     def is_restricted(self) -> bool:
-        """Whether requests must be looked at at all; kept from the first session of this user on."""
+        """Whether requests need checking at all; cached from this user's first session on."""
         if self._is_restricted is None:
             self._is_restricted = not any(selector.allows_all for selector in self.selectors)
         return self._is_restricted
 
     def _allowance(self, command: Command) -> bool | Patterns:
-        """What `Rights` keeps of a command: whether this user may run it in any way, or where, and with which
-        keys.
+        """The entry that `Rights` caches for a command: a plain yes or no, or the databases and keys that
+        this user may run it with.
         """
         allowing = [selector for selector in self.selectors if selector.commands.allows(command)]
         if not allowing:
@@ -119,7 +119,7 @@ class User:
         return Patterns(limits, needed_of(command))
 
     def _reads_every_key(self, name: bytes, database: int, written: bytes | None) -> bool:
-        """Whether one selector lets a command read any key of a database, and write one."""
+        """Whether a single selector lets a command read every key of a database, and write `written`."""
         return any(selector.reads_every_key(name, database, written) for selector in self.selectors)
 
     def accepts(self, given: bytes) -> bool:
@@ -135,18 +135,18 @@ class User:
         return found
 
     def describe(self) -> bytes:
-        """The rules that make this user of a new one, as ACL LIST and files have them."""
+        """The rules that turn a new user into this one, as in ACL LIST and ACL files."""
         hashes = [b"#" + known for known in self.passwords]
         others = [b"(%b)" % selector.describe() for selector in self.selectors[1:]]
         return b" ".join([*self.flags(), *hashes, self.own.describe(), *others])
 
     def line(self) -> bytes:
-        """As a line of a file."""
+        """The user as a line of an ACL file."""
         return b"user %b %b" % (self.name, self.describe())
 
 
 def default_user() -> User:
-    """The one that clients are before they log in: may do everything, without password."""
+    """The user that clients have before they log in: it may do everything and needs no password."""
     user = User(DEFAULT)
     user.enabled = user.no_password = True
     own = user.own

@@ -1,10 +1,10 @@
-"""What a request uses: databases, keys, for reading or writing, and channels. Found out once, whoever asks.
+"""The databases, keys (read or written) and channels that a request uses, computed once for all selectors.
 
-To look whether a key exists, or how long it will, needs neither the right to read nor that to write: any
-pattern that matches allows it. What SET and BITFIELD do to their key depends on the request.
+Checking a key's existence or TTL needs neither read nor write permission: any matching pattern allows it.
+The access that SET and BITFIELD need depends on the request.
 
-A database is used by whatever reads or writes data, and by EVAL and its kin, which may. Some commands name
-others than the selected one, or use all.
+A command uses a database if it reads or writes data, or might do so, like the EVAL family. Some commands name
+databases other than the selected one, or use all of them.
 
 Source: https://redis.io/docs/management/security/acl/, "Key permissions", "Allow and disallow Pub/Sub";
 https://valkey.io/topics/acl/, "Database permissions"
@@ -32,15 +32,15 @@ class Access(IntFlag):
 
 
 KeyUse = tuple[int, int]
-"""The place in the request, and the Access needed, as a plain number: operations of IntFlag are slow."""
+"""The argument index, and the Access needed as a plain int, because IntFlag operations are slow."""
 
 
 DatabaseUse = tuple[int, int]
-"""The place in the request, 0 where it is not named there, and the number."""
+"""The argument index (0 if the request does not name the database), and the database number."""
 
 
 class ChannelUse(NamedTuple):
-    """`at` is the place in the request. A pattern is compared with those of the rules as a text."""
+    """`at` is the argument index. A pattern is compared literally with the patterns in the rules."""
 
     at: int
     is_pattern: bool
@@ -49,7 +49,7 @@ class ChannelUse(NamedTuple):
 _NEEDED: dict[KeyFlag, int] = {}
 _CHANGES = KeyFlag.INSERT | KeyFlag.DELETE | KeyFlag.UPDATE
 _WITHOUT_KEYS = frozenset((b"CLUSTERSCAN", b"EXEC", b"SPUBLISH", b"SSUBSCRIBE", b"SUNSUBSCRIBE"))
-"""EXEC stands for what it runs, which is asked about one by one; shard channels are routed like keys."""
+"""The commands that EXEC runs are checked one by one; shard channels are only routed like keys."""
 _ONE_CHANNEL = frozenset((b"PUBLISH", b"SPUBLISH"))
 _CHANNELS = frozenset((b"SUBSCRIBE", b"SSUBSCRIBE"))
 _PATTERNS = b"PSUBSCRIBE"
@@ -60,9 +60,9 @@ _OF_DATA = Flag.READONLY | Flag.WRITE
 
 
 class Request:
-    """A request on its way to the rules; what it uses is found out when it is asked for first.
+    """A request to be checked against the rules. Its keys, databases and channels are computed on first use.
 
-    `selected` is the number of the database that it is for, of so many.
+    `selected` is the number of the selected database, out of `database_count`.
     """
 
     __slots__ = ("_channels", "_database_count", "_databases", "_keys", "_selected", "argv", "command")
@@ -78,7 +78,7 @@ class Request:
 
     @property
     def keys(self) -> list[KeyUse]:
-        """Nothing when the keys cannot be told: the handler has the words for what is wrong then."""
+        """Empty if the keys cannot be determined; the handler then reports the error."""
         keys = self._keys
         if keys is None:
             keys = self._keys = self._find_keys()
@@ -113,7 +113,7 @@ class Request:
         return uses
 
     def _needed(self, flags: KeyFlag) -> int:
-        """What cannot be looked up: it depends on the request, or comes up for the first time."""
+        """The access needed when it is not cached: it depends on the request, or the flags are new."""
         if flags & KeyFlag.VARIABLE_FLAGS:
             return _access(flags_of_request(self.command.name, self.argv, flags))
         needed = _NEEDED[flags] = _access(flags)
@@ -132,7 +132,7 @@ class Request:
         return found if name in _ONLY_NAMED else [*found, (0, self._selected)]
 
     def _numbered(self, at: int) -> list[int]:
-        """The database named there; none where the handler has the words for what is wrong."""
+        """The database named by argument `at`; empty if that is invalid, which the handler reports."""
         number = parse_integer(self.argv[at])
         return [] if number is None or not 0 <= number < self._database_count else [number]
 
@@ -164,7 +164,7 @@ def names_databases(command: Command) -> bool:
 
 
 def needed_of(command: Command) -> int:
-    """All that any request of a command may need for any of its keys."""
+    """The union of the access that any request of this command may need for any of its keys."""
     needed = 0
     for spec in command.spec.keys:
         needed |= Access.ALL.value if spec.flags & KeyFlag.VARIABLE_FLAGS else _access(spec.flags)

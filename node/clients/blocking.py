@@ -1,16 +1,16 @@
-"""Clients that wait for keys: BLPOP, BZMPOP, XREAD BLOCK and their kin.
+"""Clients that block on keys: BLPOP, BZMPOP, XREAD BLOCK and the like.
 
-A command that finds nothing to take has its client wait, and is tried again (`Attempt`) when one of its keys
-changes, in whatever way the key came to be. Waiters of a key are served first come, first served, right after
-the command that changed it, before the next request of anyone: nobody overtakes them. What an attempt changes
-is applied, and told to replicas as it says. It leaves all as it was when it finds nothing, and then the
-client waits on in its place. A waiter costs nothing but its entries in the queues of its keys, and to serve
-the first of very many costs no more than to serve the only one.
+A command that finds nothing to take blocks its client. It is retried (`Attempt`) when one of its keys
+changes, no matter how the key was created. A key's waiters are served first come, first served, right after
+the command that changed the key and before any other request, so no client can overtake them. An attempt's
+changes are applied, and propagated to replicas in the form that the attempt specifies. An attempt that finds
+nothing changes nothing, and the client keeps its position in the queue. A waiter costs only its entries in
+its keys' queues, and serving the first of very many costs no more than serving a single one.
 
-Those who claim what others leave pending in a group (XREADGROUP CLAIM) may find something as time passes,
-too: their attempt says when.
+Clients that claim other consumers' pending entries (XREADGROUP CLAIM) may also succeed merely because time
+passes. Their attempt says when to retry.
 
-All of this is compiled, since workers do little else: node/compiled/waiting.pyx.
+All of this is compiled (node/compiled/waiting.pyx), because queue workers do little else.
 
 Source: https://redis.io/commands/blpop/, "Blocking behavior", "What key is served first?".
 """
@@ -34,10 +34,10 @@ from node.values.kinds import type_name
 Watcher = Callable[[list[Change]], None]
 
 Apply = Callable[[Session, list[bytes]], None]
-"""Applies what an attempt changed: that of server/propagation.py."""
+"""Applies an attempt's changes; provided by server/propagation.py."""
 
 Refusal = Callable[[Session, list[bytes]], bytes | None]
-"""The error for what a session of restricted rights may not run, though it might when its wait began."""
+"""The error for a restricted session that has lost the right to run its command since it blocked."""
 
 OnServed = Callable[[Session, list[bytes], bytes], None]
 """Session, request, reply."""
@@ -62,7 +62,7 @@ class Blocking(Queues):
         self._all_clients = clients
 
     def may_wait(self, call: Call) -> bool:
-        """Whether the client of `call` may be made to wait; where not, its time is over at once."""
+        """Whether the client of `call` may block; if not, its command times out at once."""
         session = call.session
         return not (session.from_primary or session.deny_blocking)
 
@@ -79,7 +79,7 @@ class Blocking(Queues):
         }
 
     def recheck(self, verdict: Callable[[Session, list[bytes]], bytes | None]) -> None:
-        """Ends the waits for which `verdict` (session, keys) has a reply: a slot moved away, say."""
+        """Unblocks the clients for which `verdict(session, keys)` returns a reply, as after a slot move."""
         for waiter in self.waiters():
             reply = verdict(waiter.session, [key for _, key in waiter.keys])
             if reply is not None:

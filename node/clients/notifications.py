@@ -1,19 +1,19 @@
-"""Keyspace notifications: changes of keys published as messages, to this node's subscribers alone.
+"""Keyspace notifications: key changes published as messages, only to this node's subscribers.
 
-`notify-keyspace-events` chooses classes of events and the channels they go to: `__keyspace@0__:key` (K) with
-the event's name as the message, `__keyevent@0__:event` (E) with the key's. What commands, expiry and eviction
-record as changes is what is published, in its order, when the command is done. Some classes are known to the
-keyspace alone, and are noted only while they are wanted: reads of keys that are not there (m), published at
-once, keys that come to be (n), values that take the place of others (o) and change the key's type (c).
+`notify-keyspace-events` selects classes of events and their channels: `__keyspace@0__:key` (K) with the event
+name as the message, `__keyevent@0__:event` (E) with the key name. The changes that commands, expiry and
+eviction record are published in order when the command ends. Only the keyspace can detect some classes, and
+it records them only while they are enabled: key misses (m, published at once), new keys (n), overwritten
+values (o) and changes of a key's type (c).
 
-Four more channels say which fields of a hash an event concerns, each with its length before it:
+Four more channels name the hash fields that an event affects, each field prefixed with its length:
 
     S  __subkeyspace@0__:key          hset|1:a,3:b c
     T  __subkeyevent@0__:hset         3:key|1:a,3:b c
     I  __subkeyspaceitem@0__:key⏎a    hset              (one message a field; ⏎ is a line feed)
     V  __subkeyspaceevent@0__:hset|key    1:a,3:b c
 
-While nothing is wanted we are not among those who look at changes, and nothing is recorded for us.
+While notifications are off, we are not registered as a watcher of changes and nothing is recorded for us.
 
 Source: https://redis.io/docs/manual/keyspace-notifications/, and subkeyspace-notifications beside it
 """
@@ -45,7 +45,7 @@ from node.keyspace.database import Database
 from node.keyspace.noting import note
 
 _LETTERS = {letter: bit for letter, bit in EVENT_LETTERS.items() if letter != b"d"} | REPLACED_LETTERS
-"""Of the classes of changes; modules (d) have no events of their own here."""
+"""The letters of the event classes. Modules (d) have no events of their own here."""
 _OF_KEYS = NOTIFY_KEYSPACE | NOTIFY_KEYEVENT
 _OF_FIELDS = NOTIFY_SUBKEYSPACE | NOTIFY_SUBKEYEVENT | NOTIFY_SUBKEYSPACEITEM | NOTIFY_SUBKEYSPACEEVENT
 _REPLACED = NOTIFY_OVERWRITTEN | NOTIFY_TYPE_CHANGED
@@ -54,7 +54,7 @@ Watcher = Callable[[list[Change]], None]
 
 
 class Notifications:
-    """Follows the directive. `watchers` are those of server/propagation.py."""
+    """Follows notify-keyspace-events. `watchers` is the list from server/propagation.py."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class Notifications:
 
     def _follow(self, flags: int) -> None:
         self._channels = flags & (_OF_KEYS | _OF_FIELDS)
-        if not flags & _OF_KEYS:  # hashes alone have fields
+        if not flags & _OF_KEYS:  # only hashes have fields
             flags &= NOTIFY_HASH if self._channels else 0
         self._wanted = frozenset(EventClass(letter[0]) for letter, bit in _LETTERS.items() if flags & bit)
         if self._wanted and self._noticed not in self._watchers:
@@ -117,7 +117,7 @@ class Notifications:
             receive(b"__subkeyspace@%d__:%b" % (index, key), event + b"|" + listed)
         if channels & NOTIFY_SUBKEYEVENT:
             receive(b"__subkeyevent@%d__:%b" % (index, event), _measured(key) + b"|" + listed)
-        if channels & NOTIFY_SUBKEYSPACEITEM and b"\n" not in key:  # where such a key ends nobody could tell
+        if channels & NOTIFY_SUBKEYSPACEITEM and b"\n" not in key:  # else the key's end would be ambiguous
             for field in fields:
                 receive(b"__subkeyspaceitem@%d__:%b\n%b" % (index, key, field), event)
         if channels & NOTIFY_SUBKEYSPACEEVENT:

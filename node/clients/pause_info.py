@@ -1,4 +1,4 @@
-"""What INFO clients tells of a pause, in the words of Valkey."""
+"""The pause fields of INFO clients, named as in Valkey."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _REASONS = {
 
 
 class PauseInfo:
-    """Of several pauses it tells the one that holds most back, and of those the longest."""
+    """If there are several pauses, reports the strictest one, and among equals the longest."""
 
     def __init__(self, clients: Clients, clock: Clock) -> None:
         self._clients = clients

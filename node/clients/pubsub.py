@@ -1,17 +1,17 @@
 """Publish and subscribe: who gets which message.
 
-Channels, patterns and shard channels each have an audience, the sessions that are subscribed, in the order
-they came. A message is encoded once for each version of the protocol and queued to its whole audience at
-once; sending is spread over turns by the reactor, behind everybody's replies (`node.clients.pushes`).
-Queueing costs some 0.3 µs a subscriber. So that a stream of messages to very many takes no more of a turn
-than that of one, whoever publishes when `TURN_MESSAGES` have been queued goes on in the next turn.
+Each channel, pattern and shard channel has an audience: the subscribed sessions, in subscription order. A
+message is encoded once per protocol version and queued for the whole audience at once. The reactor spreads
+the sending over turns, after all replies (`node.clients.pushes`). Queueing costs about 0.3 µs per subscriber.
+Once `TURN_MESSAGES` have been queued, a publisher is held until the next turn, so that a stream of messages
+to a large audience takes no more of a turn than a single message does.
 
-A published message is local, and is passed on by `pass_on`: to every node of a cluster over the bus (that of
-a shard channel to the nodes of its shard), without a cluster to the replicas. What arrives from elsewhere
-comes in by `receive` and is passed on no further.
+A published message is delivered locally and forwarded by `pass_on`. In a cluster it goes over the bus to
+every node (for a shard channel, to the shard's nodes); otherwise it goes to the replicas. Messages from other
+nodes arrive through `receive` and are not forwarded again.
 
-Shard channels belong to slots. When a slot is no longer this node's, its shard channels lose their audience,
-which is told so (`leave_slots`).
+Shard channels belong to slots. When this node loses a slot, the subscribers of its shard channels are
+unsubscribed and notified (`leave_slots`).
 
 Source: https://redis.io/docs/interact/pubsub/; the Redis cluster specification, "Pub/Sub".
 """
@@ -53,10 +53,10 @@ class PubSub:
         self._channels: Audiences = {}
         self._patterns: Audiences = {}
         self._matching = Patterns()
-        self.patterns_of = self._matching.match  # a channel; somebody is subscribed to each
+        self.patterns_of = self._matching.match  # the subscribed patterns that match a channel
         self._slots: dict[int, Audiences] = {}  # shard channels by slot
         self._subscribers: dict[Session, None] = {}
-        self.queued = 0  # messages, in the turns that began at `queued_ms`
+        self.queued = 0  # messages queued in the turns that started at `queued_ms`
         self.queued_ms = 0
         self._held_back: list[Session] = []
         self.pass_on = pass_on
@@ -65,14 +65,14 @@ class PubSub:
     # Subscribing
 
     def subscribe(self, session: Session, channel: bytes) -> bytes:
-        """SUBSCRIBE to one channel; the confirmation."""
+        """SUBSCRIBE to one channel; returns the confirmation."""
         mine = self._subscriptions(session)
         mine.channels[channel] = None
         self._channels.setdefault(channel, {})[session] = None
         return _confirmation(session, b"subscribe", channel, mine.count)
 
     def subscribe_pattern(self, session: Session, pattern: bytes) -> bytes:
-        """PSUBSCRIBE to one pattern; the confirmation."""
+        """PSUBSCRIBE to one pattern; returns the confirmation."""
         mine = self._subscriptions(session)
         mine.patterns[pattern] = None
         audience = self._patterns.setdefault(pattern, {})
@@ -82,7 +82,7 @@ class PubSub:
         return _confirmation(session, b"psubscribe", pattern, mine.count)
 
     def subscribe_shard(self, session: Session, channel: bytes) -> bytes:
-        """SSUBSCRIBE to one shard channel; the confirmation."""
+        """SSUBSCRIBE to one shard channel; returns the confirmation."""
         mine = self._subscriptions(session)
         mine.shard_channels[channel] = None
         self._slots.setdefault(key_slot(channel), {}).setdefault(channel, {})[session] = None
@@ -96,7 +96,7 @@ class PubSub:
         return session.subscriptions
 
     def unsubscribe(self, session: Session, channels: list[bytes]) -> bytes:
-        """UNSUBSCRIBE from these channels (none: from all); the confirmations."""
+        """UNSUBSCRIBE from these channels (from all if the list is empty); returns the confirmations."""
         mine = session.subscriptions or Subscriptions()
         parts = []
         for channel in channels or list(mine.channels):
@@ -109,7 +109,7 @@ class PubSub:
         )
 
     def unsubscribe_patterns(self, session: Session, patterns: list[bytes]) -> bytes:
-        """PUNSUBSCRIBE; the confirmations."""
+        """PUNSUBSCRIBE; returns the confirmations."""
         mine = session.subscriptions or Subscriptions()
         parts = []
         for pattern in patterns or list(mine.patterns):
@@ -122,7 +122,7 @@ class PubSub:
         )
 
     def unsubscribe_shard(self, session: Session, channels: list[bytes]) -> bytes:
-        """SUNSUBSCRIBE; the confirmations."""
+        """SUNSUBSCRIBE; returns the confirmations."""
         mine = session.subscriptions or Subscriptions()
         parts = []
         for channel in channels or list(mine.shard_channels):
@@ -155,7 +155,7 @@ class PubSub:
         session.update_guard()
 
     def forget(self, session: Session) -> None:
-        """Ends all subscriptions of a session in silence: RESET, or its connection has ended."""
+        """Ends all subscriptions of a session without confirmations, on RESET or disconnect."""
         mine = session.subscriptions
         if mine is None:
             return
@@ -168,7 +168,7 @@ class PubSub:
         self._end(session)
 
     def leave_slots(self, is_ours: Callable[[int], bool]) -> None:
-        """Ends the subscriptions of shard channels whose slots are not ours; their clients are told."""
+        """Ends subscriptions to shard channels in slots that we do not own, and notifies the clients."""
         for slot in [slot for slot in self._slots if not is_ours(slot)]:
             for channel, audience in self._slots.pop(slot).items():
                 for session in audience:
@@ -183,7 +183,7 @@ class PubSub:
     # Publishing
 
     def audiences(self) -> tuple[Audiences, Audiences, dict[int, Audiences]]:
-        """Who hears channels, patterns, and the shard channels of slots: always the same dicts."""
+        """The audiences of channels, patterns and (by slot) shard channels; always the same dict objects."""
         return self._channels, self._patterns, self._slots
 
     @property
@@ -196,7 +196,7 @@ class PubSub:
         return bool(self._slots)
 
     def publish(self, session: Session, channel: bytes, message: bytes, sharded: bool = False) -> int:
-        """PUBLISH, SPUBLISH: to those subscribed here and elsewhere; how many are so here."""
+        """PUBLISH, SPUBLISH: delivers here and on other nodes; returns the number of local receivers."""
         receivers = self.receive(channel, message, sharded)
         self.pass_on(session.call.db.index, channel, message, sharded)
         if self.queued >= TURN_MESSAGES:
@@ -204,7 +204,7 @@ class PubSub:
         return receivers
 
     def receive(self, channel: bytes, message: bytes, sharded: bool = False) -> int:
-        """Delivers to those who are subscribed here; how many."""
+        """Delivers a message to local subscribers; returns their number."""
         if sharded:
             slot = self._slots.get(key_slot(channel)) if self._slots else None
             audience = slot.get(channel) if slot is not None else None
@@ -237,7 +237,7 @@ class PubSub:
         return count
 
     def _hold_back(self, session: Session) -> None:
-        """What `session` asks next is run in another turn: others come first, and messages get sent."""
+        """Defers the session's next request to a later turn, so that others run and messages get sent."""
         if not self._held_back:
             self._timers.at(self._clock.now_ms, self._go_on)
         if session.deny_blocking or session.from_primary or session.blocked is not None:
@@ -254,10 +254,10 @@ class PubSub:
             self._clients.end_block(session)
             session.transport.resume()
 
-    # What is told of it
+    # Introspection
 
     def channels(self) -> Iterable[bytes]:
-        """Channels that somebody is subscribed to, patterns aside."""
+        """The channels that have subscribers, not counting patterns."""
         return self._channels.keys()
 
     def shard_channels(self) -> Iterable[bytes]:

@@ -1,11 +1,11 @@
 """Which of very many patterns match a channel.
 
-Testing each costs a millisecond a few thousand patterns, for every message. Most patterns begin or end with
-plain text, though (`news.*`, `*:expired`), and a channel that such a pattern matches begins or ends with the
-same. So patterns are filed by the text before their first special character or, where there is none, by that
-behind their last; a channel is looked up once for each length of such a text that occurs, and only patterns
-found that way are tested. What remains (`*a*`) is tested always. For channels that come again the answer is
-remembered until the patterns change.
+Testing every pattern costs each message a millisecond per few thousand patterns. But most patterns start or
+end with literal text (`news.*`, `*:expired`), and a matching channel must start or end with the same text. So
+patterns are indexed by the text before their first special character or, if that is empty, by the text after
+their last. A channel is looked up once for each text length in use, and only the patterns found are tested.
+The remaining patterns (`*a*`) are always tested. The result for a channel is cached until the patterns
+change.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _SPECIAL = re.compile(rb"[*?\[\\]")
 
 
 class _Texts:
-    """Patterns filed by a text."""
+    """Patterns indexed by a literal text."""
 
     def __init__(self) -> None:
         self._patterns: dict[bytes, dict[bytes, Matcher]] = {}
@@ -39,17 +39,17 @@ class _Texts:
         if not filed:
             del self._patterns[text]
             self.lengths[len(text)] -= 1
-            self.lengths += Counter()  # without those that have become 0
+            self.lengths += Counter()  # drops the counts that reached 0
 
     def find(self, text: bytes, channel: bytes, found: list[bytes]) -> None:
-        """Adds to `found` the patterns filed by `text` that match."""
+        """Adds to `found` the patterns indexed under `text` that match `channel`."""
         filed = self._patterns.get(text)
         if filed is not None:
             found += [pattern for pattern, matches in filed.items() if matches(channel)]
 
 
 class Patterns:
-    """A set of patterns. `match` gives those that match a channel, in no order of meaning."""
+    """A set of patterns. `match` returns those that match a channel, in no particular order."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -58,14 +58,14 @@ class Patterns:
         self._remembered: dict[bytes, list[bytes]] = {}
 
     def add(self, pattern: bytes) -> None:
-        """It must not be there."""
+        """The pattern must not be in the set yet."""
         texts, text = self._place(pattern)
         texts.add(text, pattern)
         self._remembered.clear()
         self._count += 1
 
     def remove(self, pattern: bytes) -> None:
-        """It must be there."""
+        """The pattern must be in the set."""
         texts, text = self._place(pattern)
         texts.remove(text, pattern)
         self._remembered.clear()

@@ -1,9 +1,9 @@
-"""Messages to clients that are not replies: published ones, and whatever else is pushed.
+"""Messages to clients that are not replies: published messages and other pushes.
 
-A message to the client whose command is running is held until that command's reply is out (for EXEC, the
-reply of the whole transaction): it must not stand in the midst of a reply. So is one to a client that waited
-for a key and is served within that command. All others are queued at once, and leave when the replies of the
-turn have left (`Transport.push`), so that very many messages delay nobody's reply.
+A message must not land in the middle of a reply. So a message to the client whose command is running is held
+until that command's reply is out (for EXEC, the reply of the whole transaction). The same goes for a blocked
+client that is served during that command. All other messages are queued at once and sent after the turn's
+replies (`Transport.push`), so that even very many messages delay no reply.
 
 Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes".
 """
@@ -14,9 +14,9 @@ from node.session.session import Session
 
 
 class Pushes:
-    """`current` is the session that is served now and `held` what it is to get behind its reply; both are
-    kept by the dispatcher. `waiter` and `behind` are the same of one that waited, kept by
-    node.clients.blocking.
+    """`current` is the session being served, and `held` the messages to send after its reply; the dispatcher
+    maintains both. `waiter` and `behind` are the same for a blocked client that is being served;
+    node.clients.blocking maintains those.
     """
 
     __slots__ = ("behind", "current", "held", "waiter")

@@ -1,8 +1,8 @@
 """The clients of a node: who is connected, and CLIENT PAUSE.
 
-A paused node keeps requests where they are: a session whose request must wait is blocked, its later requests
-stay in order behind it, and all go on when the pause ends. A pause for writes concerns commands that may
-change data; one for all concerns everything but what replicas and the primary send.
+A paused node leaves requests where they are. A session whose request must wait is blocked, its later requests
+stay queued in order, and all resume when the pause ends. A write pause affects commands that may change data;
+a full pause affects everything except commands from replicas and from the primary.
 
 Source: https://redis.io/commands/client-pause/
 """
@@ -18,7 +18,7 @@ from node.base.timers import Timer, Timers
 from node.session.session import Block, Session
 
 POSTPONED = b"postponed"
-"""The kind of block of a request that waits for the end of a pause."""
+"""The block kind of a request that waits for a pause to end."""
 
 
 class Pause:
@@ -32,8 +32,8 @@ class Pause:
 
 
 class Clients:
-    """Sessions by id; ids are never used twice. Those in a blocking command, or held back by a pause, are in
-    `blocked` too.
+    """Sessions by id; ids are never reused. Sessions in a blocking command, or held back by a pause, are also
+    in `blocked`.
     """
 
     def __init__(self, clock: Clock, guards: Guards, timers: Timers) -> None:
@@ -47,8 +47,8 @@ class Clients:
         self.sessions: dict[int, Session] = {}
         self.blocked: dict[int, Session] = {}
         self.on_removed: list[Callable[[Session], None]] = []
-        self.on_error: list[Callable[[bytes], None]] = []  # a wait has ended with an error of this text
-        self.on_pause: list[Callable[[], None]] = []  # one has begun or ended
+        self.on_error: list[Callable[[bytes], None]] = []  # a blocked command failed with this error text
+        self.on_pause: list[Callable[[], None]] = []  # a pause started or ended
 
     def __iter__(self) -> Iterator[Session]:
         return iter(list(self.sessions.values()))
@@ -67,13 +67,13 @@ class Clients:
     def block(self, session: Session, block: Block) -> None:
         """Makes `session` wait; its time-out is armed here."""
         session.blocked = block
-        if block.kind != POSTPONED or block.retry:  # else the request runs, in several turns
+        if block.kind != POSTPONED or block.retry:  # otherwise the request is running, over several turns
             self.blocked[session.id] = session
         if block.deadline_ms is not None:
             block.timer = self._timers.at(block.deadline_ms, lambda: self._time_out(session, block))
 
     def unblock(self, session: Session, reply: bytes) -> None:
-        """Answers a blocked session and lets it go on."""
+        """Replies to a blocked session and resumes it."""
         self.end_block(session)
         if reply[:1] == b"-":
             if session.last_command is not None:
@@ -86,7 +86,7 @@ class Clients:
         session.transport.resume()
 
     def end_block(self, session: Session) -> None:
-        """Forgets what `session` waits for."""
+        """Clears the session's block without replying."""
         block, session.blocked = session.blocked, None
         if block is not None:
             self.blocked.pop(session.id, None)
@@ -114,18 +114,18 @@ class Clients:
             self._pauses_changed()
 
     def paused(self) -> Pause | None:
-        """The pauses that hold now, as one."""
+        """The active pauses, merged into one."""
         held = [pause for pause in self._pauses.values() if pause.until_ms > self._clock.now_ms]
         if not held:
             return None
         return Pause(max(p.until_ms for p in held), any(p.all_commands for p in held))
 
     def pauses(self) -> Mapping[str, Pause]:
-        """By their reasons."""
+        """The pauses by reason."""
         return self._pauses
 
     def postpone(self, session: Session) -> Block:
-        """The block of a request that must wait for the end of the pause; it is run again then."""
+        """The block for a request that must wait until the pause ends; the request is then retried."""
         self._postponed.append(session)
         return Block(
             POSTPONED,

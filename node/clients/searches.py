@@ -1,7 +1,7 @@
-"""Searches of vector sets that take long: each goes on in a thread, and its client waits for it.
+"""Long vector set searches: each runs in a thread while its client is blocked.
 
-VSIM is run as any command, and says when its search is one of these (`node.engine.vectors.similar`). Where
-nobody may wait, in transactions and scripts, it is run at once.
+VSIM runs like any other command and signals when its search is a long one (`node.engine.vectors.similar`).
+In transactions and scripts, where a client cannot block, the search runs inline.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ class Searches:
         self._clients = clients
         self._blocking = blocking
         self._settle = settle
-        self._work: Threads | None = None  # while there is somebody to hear of its end
-        self._threads: list[Thread] = []  # as many as there ever were searches at a time, up to one a core
+        self._work: Threads | None = None  # set while `run` is there to collect results
+        self._threads: list[Thread] = []  # the peak number of concurrent searches, at most one per core
         self._going: dict[LongSearch, tuple[Session, Block, int]] = {}  # with the protocol's version
 
     async def run(self) -> None:
@@ -51,7 +51,7 @@ class Searches:
             work.close()
             for thread in self._threads:
                 thread.join()
-            for search in self._going:  # without a reply: what they have found is not all
+            for search in self._going:  # no reply: their results are incomplete
                 search.close()
 
     def answer(self, call: Call, search: LongSearch) -> bytes | Block:

@@ -1,28 +1,28 @@
-"""Client-side caching: clients keep what they have read, and are told when it is true no longer.
+"""Client-side caching: clients cache what they have read and are notified when it becomes stale.
 
-A client that has turned tracking on is remembered with every key it reads, whatever the database. The next
-change of the key, by a command, expiry, eviction or a slot that moves away, tells all who are remembered with
-it, once: they forget the key, and are remembered again when they read it again. So a key costs memory while
-clients hold it, and no more than `tracking-table-max-keys` are remembered: beyond, keys chosen at random are
-forgotten as if they had changed. Only numbers of clients are kept with a key; that of a client which has left
-is found to be nobody's when the key changes. The data plane notes what it reads for such clients, and what it
-changes (`node.compiled.invalidation`); what runs in Python comes here.
+When a tracking client reads a key, in any database, its id is recorded with the key. The next change to the
+key (by a command, expiry, eviction or a slot moving away) notifies all recorded clients, once. They drop the
+key, and are recorded again when they next read it. So a key costs memory while clients cache it. At most
+`tracking-table-max-keys` keys are recorded; beyond that, random keys are invalidated as if they had changed.
+Only client ids are stored with a key, and the id of a disconnected client is skipped when the key changes.
+The data plane records its own reads and changes for these clients (`node.compiled.invalidation`); commands
+that run in Python come here.
 
-A client that broadcasts is remembered with no key. It names prefixes, and is told all keys changed under
-them, gathered over a turn of the reactor. Prefixes are looked up by their lengths, so ten thousand of them
-cost a change no more than one.
+A broadcasting client is not recorded with any key. It registers prefixes and is notified of all keys changed
+under them, batched per reactor turn. Prefixes are looked up by length, so a change costs no more with ten
+thousand prefixes than with one.
 
-A message follows the reply to the command that caused it, where that is the client's own
-(`node.clients.pushes`). It is a push in RESP3; a client of RESP2 lets another connection hear for it
-(REDIRECT), which is told as if a message had been published on `__redis__:invalidate`, if it is subscribed to
-anything. That all keys have changed (a database was emptied or swapped, another data set came) is told by a
-null.
+If the client's own command caused a message, the message follows that command's reply
+(`node.clients.pushes`). In RESP3 it is a push. A RESP2 client redirects it to another connection (REDIRECT).
+If that connection is subscribed to anything, it receives the message as if published on
+`__redis__:invalidate`. A null means that all keys have changed: a database was flushed or swapped, or another
+data set was loaded.
 
-While nobody tracks, nobody looks at changes for that, and no session is asked what it reads.
+While no client tracks, changes are not watched for this purpose and no session's reads are recorded.
 
-Different from Redis on purpose: NOLOOP keeps from a client what its own commands change, but not that a key
-expired, was evicted or is remembered no more while its command ran; SWAPDB empties caches; keys of a slot
-that has moved away are told even where they were not there (a client may hold that, too).
+Deliberate differences from Redis: NOLOOP hides changes made by the client's own commands, but not keys that
+expired, were evicted or were dropped from the table while its command ran. SWAPDB empties caches. When a slot
+moves away, its tracked keys are invalidated even if they did not exist (a client may cache that too).
 
 Source: https://redis.io/docs/manual/client-side-caching/, https://redis.io/commands/client-tracking/
 """
@@ -49,15 +49,15 @@ from node.registry.registry import Command
 from node.session.session import Session
 from node.session.tracked import Tracked
 
-_FORGET_KEYS = 128  # at a time, where many must go
+_FORGET_KEYS = 128  # per batch, when many must be dropped
 _SLICE_S = 0.001
 
 Watcher = Callable[[list[Change]], None]
 
 
 class Tracking:
-    """All tracking clients of a node. `watchers` are those of server/propagation.py, and `before_flush` those
-    of the reactor; we are among them only once somebody needs it.
+    """All tracking clients of a node. `watchers` is the list from server/propagation.py and `before_flush`
+    the reactor's; we register in them only when a client needs it.
     """
 
     def __init__(
@@ -76,10 +76,10 @@ class Tracking:
         self._before_flush = before_flush
         self._rng = random.Random()
         self.invalidation = Invalidation(pushes, clients.sessions)
-        # Always the same object: the data plane knows it among the watchers.
+        # Always the same object: the data plane recognises it in `watchers` by identity.
         self.noticed = self.invalidation.noticed
         self._keys = self.invalidation.keys
-        self._to_check: list[bytes] = []  # keys whose slots are to be looked at
+        self._to_check: list[bytes] = []  # keys whose slots still need checking
         self._is_ours: Callable[[int], bool] = lambda _slot: True
         self._is_shrinking = False
         clients.on_removed.append(self.disable)
@@ -87,12 +87,12 @@ class Tracking:
         self.invalidation.keys_max = config[directives.TRACKING_TABLE_MAX_KEYS]
         self.invalidation.on_too_many = self._shrink
 
-    # Who tracks
+    # Turning tracking on and off
 
     def enable(self, session: Session, wanted: Tracked) -> None:
-        """CLIENT TRACKING ON: `wanted` with the options, whose prefixes add to those there are.
+        """CLIENT TRACKING ON with the options in `wanted`; its prefixes are added to the existing ones.
 
-        Raises CommandError when options contradict each other or what is there.
+        Raises CommandError if the options conflict with each other or with the current ones.
         """
         before = session.tracked
         _check_options(before, wanted)
@@ -114,7 +114,7 @@ class Tracking:
         session.update_guard()
 
     def disable(self, session: Session) -> None:
-        """CLIENT TRACKING OFF, RESET; also for one that does not track, or has ended."""
+        """CLIENT TRACKING OFF, RESET; also safe for a session that does not track or has closed."""
         tracked, session.tracked = session.tracked, None
         if tracked is None:
             return
@@ -127,10 +127,10 @@ class Tracking:
             self._keys.clear()
             self._to_check.clear()
 
-    # What they read
+    # Recording reads
 
     def end_of_command(self, session: Session) -> None:
-        """CLIENT CACHING holds for one command or transaction: called behind each on the full path."""
+        """CLIENT CACHING lasts one command or transaction; this runs after each command on the full path."""
         tracked, command, blocked = session.tracked, session.last_command, session.blocked
         if tracked is None or session.queue is not None or (blocked is not None and blocked.retry):
             return
@@ -140,8 +140,8 @@ class Tracking:
         session.update_guard()
 
     def read(self, session: Session, command: Command, argv: list[bytes]) -> None:
-        """A tracking client's command has run, by itself or within a transaction or a script: remembers what
-        keys it read.
+        """Records the keys that a tracking client's command has read, whether it ran on its own, in a
+        transaction or in a script.
         """
         tracked = session.tracked
         if not command.reads_keys or tracked is None or not tracked.notes_reads:
@@ -163,7 +163,7 @@ class Tracking:
         self._shrink()
 
     def _shrink(self) -> None:
-        """Forgets keys until there are no more than may be, a batch now and the others by and by."""
+        """Drops keys until the table is within its limit: one batch now, the rest in later turns."""
         for _ in range(_FORGET_KEYS):
             if not self.invalidation.has_too_many():
                 return
@@ -183,11 +183,11 @@ class Tracking:
 
     @property
     def has_keys(self) -> bool:
-        """Whether any key is remembered."""
+        """Whether any key is tracked."""
         return len(self._keys) > 0
 
     def leave_slots(self, is_ours: Callable[[int], bool]) -> None:
-        """Tells of the keys whose slots are not ours, whose changes we shall not see; a slice at a time."""
+        """Invalidates keys in slots that we do not own, whose changes we will not see; runs in slices."""
         self._is_ours = is_ours
         was_idle = not self._to_check
         self._to_check = self._keys.names()
@@ -205,7 +205,7 @@ class Tracking:
         if keys:
             self._later(self._check_slots)
 
-    # What is told of it
+    # INFO
 
     def info_clients(self) -> Sources:
         """Fields of INFO clients."""
@@ -241,10 +241,10 @@ def _check_options(before: Tracked | None, wanted: Tracked) -> None:
 
 
 def _check_prefixes(there: list[bytes], new: list[bytes]) -> None:
-    """Raises CommandError when a key could be under two of a client's prefixes.
+    """Raises CommandError if a key could match two of a client's prefixes.
 
-    In order, a prefix that overlaps with any does so with its neighbour. Only the empty one, which is what a
-    client hears that names none, may overlap with others that are there.
+    In sorted order, a prefix that overlaps with any other overlaps with its neighbour. Only the empty prefix,
+    which a client gets when it names none, may overlap with existing ones.
     """
     if b"" in there and new:
         raise _overlap(new[0], b"an existing", b"")

@@ -1,20 +1,19 @@
-"""MULTI, EXEC and WATCH: requests that run together, if nothing they rest on has changed.
+"""MULTI, EXEC and WATCH: requests that run together, provided that no watched key has changed.
 
-MULTI opens a queue (`node.session.queue`); EXEC runs what is in it as one unit, unless a request was refused
-while queueing (EXECABORT) or a key that the client watches was touched since (null).
+MULTI opens a queue (`node.session.queue`). EXEC runs the queue as one unit, unless a request was refused
+while queueing (EXECABORT) or a watched key has been touched since (null).
 
-A watch ends with the first touch: the client's mark is set and all its keys are forgotten, so a key that
-changes often costs nothing more. A key is touched by whatever changes it, expiry and eviction too; FLUSHALL,
-SWAPDB and a data set from elsewhere touch the keys that were there before or are there after, unless their
-time was over. Whether a key was there is noted when the watch begins: had it changed since, the watch would
-be over. A key whose time has passed by EXEC counts as touched even where nobody has removed it yet; one whose
-time had passed already at WATCH (a replica hides it until its primary's DEL) is touched by its removal no
-more.
+A watch ends at the first touch: the client is flagged and all its keys are dropped, so a key that changes
+often costs nothing more. Any change touches a key, including expiry and eviction. FLUSHALL, SWAPDB and
+loading another data set touch the keys that existed before or exist afterwards, unless they had expired.
+Whether a key exists is recorded when the watch starts; any change since then would have ended the watch. A
+key that has expired by EXEC counts as touched even if it has not been removed yet. A key that had already
+expired at WATCH (a replica hides it until its primary's DEL arrives) is not touched by its removal.
 
-As in Redis, what concerns only the groups of a stream that is there does not touch it: a client may watch a
-stream, read it through a group, and acknowledge in the transaction.
+As in Redis, a change to only the consumer groups of an existing stream does not touch it: a client may watch
+a stream, read it through a group, and acknowledge in the transaction.
 
-Keys that nobody watches cost nothing: we look at changes only while somebody watches.
+Unwatched keys cost nothing: we look at changes only while some client watches a key.
 
 Source: https://redis.io/docs/interact/transactions/, https://redis.io/commands/watch/
 """
@@ -42,15 +41,15 @@ _GROUP_EVENTS = frozenset(
         b"xgroup-destroy", b"xsetid",
     )
 )  # fmt: skip
-"""Deliveries and acknowledgements have no name."""
+"""Deliveries and acknowledgements have an empty event name."""
 
 Watcher = Callable[[list[Change]], None]
 Refusal = Callable[[Session, Command, list[bytes]], bytes | None]
 
 
 class Transactions:
-    """One per node. `refusal` has the error for what a session of restricted rights may not run, `units`
-    gives the dispatcher.
+    """One per node. `refusal` returns the error for a request that a restricted session may not run; `units`
+    returns the dispatcher.
     """
 
     def __init__(
@@ -61,7 +60,7 @@ class Transactions:
         refusal: Refusal,
         units: Callable[[], Units],
     ) -> None:
-        """`watchers` are those of server/propagation.py; we are among them only while somebody watches."""
+        """`watchers` is the list from server/propagation.py; we are in it only while a key is watched."""
         self._clock = clock
         self._databases = databases
         self._hooks = watchers
@@ -104,8 +103,8 @@ class Transactions:
 
     @staticmethod
     def _obey(units: Units, session: Session, requests: list[Queued]) -> list[bytes]:
-        """Runs what a primary sent up to the first error, which then is the last reply: nothing behind it was
-        made for the data that are here.
+        """Runs a primary's transaction up to the first error, which becomes the last reply. The commands
+        after it assume data that this node does not have.
         """
         replies = []
         for request in requests:
@@ -116,7 +115,7 @@ class Transactions:
         return replies
 
     def _run(self, units: Units, session: Session, request: Queued) -> bytes:
-        """Runs what was queued, if it is still allowed."""
+        """Runs a queued request, if it is still allowed."""
         refusal = self._refusal(session, request.command, request.argv) if session.restricted else None
         return units.run_within(session, *request) if refusal is None else error(refusal)
 
@@ -124,7 +123,7 @@ class Transactions:
 
     @property
     def watched(self) -> Mapping[WatchedKey, object]:
-        """The keys that are watched; the same object shows those of any later time."""
+        """A live view of the watched keys."""
         return self._watched
 
     def watch(self, session: Session, keys: list[bytes]) -> None:
@@ -146,7 +145,7 @@ class Transactions:
                 self._watched.setdefault(watched, {})[session] = watch
 
     def unwatch(self, session: Session) -> None:
-        """Forgets what `session` watches; also for one that has ended."""
+        """Drops all of the session's watches; also safe for a closed session."""
         watch, session.watch = session.watch, None
         if watch is not None:
             self._forget_keys(session, watch)
@@ -198,7 +197,7 @@ class Transactions:
     def _touch(self, watched: WatchedKey, only_groups: bool) -> None:
         for session, watch in list(self._watched.get(watched, {}).items()):
             if watch.keys[watched] is None and self._is_there(watched) is False:
-                watch.keys[watched] = False  # to the client it was gone before
+                watch.keys[watched] = False  # the client already saw it as missing
             elif watch.keys[watched] and only_groups:
                 continue
             else:
@@ -206,7 +205,7 @@ class Transactions:
                 self._forget_keys(session, watch)
 
     def database_replaced(self, index: int) -> None:
-        """A database was emptied or has other contents now."""
+        """Called when a database was flushed or its contents were replaced."""
         for watched in [watched for watched in self._watched if watched[0] == index]:
             there_now = self._is_there(watched)
             for session, watch in list(self._watched.get(watched, {}).items()):
@@ -217,12 +216,12 @@ class Transactions:
                     watch.keys[watched] = there_now
 
     def all_replaced(self) -> None:
-        """Another data set took the place of ours."""
+        """Called when another data set has replaced ours."""
         for index in {index for index, _ in self._watched}:
             self.database_replaced(index)
 
     def recheck(self) -> None:
-        """Keys went without a word (a slot was dropped): touches those that were there and are not."""
+        """Touches the watched keys that disappeared without a change event, as when a slot is dropped."""
         for watched in list(self._watched):
             if self._is_there(watched) is False:
                 for session, watch in list(self._watched.get(watched, {}).items()):
@@ -235,6 +234,6 @@ class Transactions:
         return {"watching_clients": self._watching, "total_watched_keys": Size(self._watched)}
 
     def _watching(self) -> int:
-        """How many clients have keys that are watched."""
+        """How many clients are watching keys."""
         watched = self._watched
         return len({session for sessions in watched.values() for session in sessions}) if watched else 0
