@@ -48,7 +48,7 @@ def _check_at_most(argv: list[bytes], words: int) -> None:
     complexity="O(N), N: rules given",
 )  # fmt: skip
 def setuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
-    """Makes a user, or changes one: by all of the rules, or by none."""
+    """Creates or changes a user, applying all of the rules or none."""
     acl.set_user(call.session, argv[2], argv[3:])
     return OK
 
@@ -73,7 +73,7 @@ def getuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
 
 
 def _logins(acl: Acl, user: User, call: Call) -> bytes:
-    """By password: the clients that have logged in with it, when one last did, and who that was."""
+    """For each password: the clients logged in with it, and the time and client of the last login."""
     told = []
     for password, clients in acl.clients_by_password(user).items():
         last = user.logins.get(password)
@@ -114,7 +114,7 @@ def _databases_of(selector: Selector) -> tuple[bytes, bytes]:
 
 
 def _limits_of(selector: Selector) -> list[tuple[bytes, bytes]]:
-    """Of one beside the user's own: as Redis has it, unless it is for some databases only."""
+    """The fields of an additional selector: as in Redis, plus its databases if they are restricted."""
     fields = _fields_of(selector)
     return fields if selector.databases is None else [*fields, _databases_of(selector)]
 
@@ -145,7 +145,7 @@ def whoami(call: Call, _argv: list[bytes]) -> bytes:
     b"ACL|LOAD", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
 )  # fmt: skip
 def load(acl: Acl, call: Call, _argv: list[bytes]) -> bytes:
-    """Takes the users of the ACL file, in place of those there are."""
+    """Replaces all users with those in the ACL file."""
     acl.load(call.session)
     return OK
 
@@ -160,7 +160,7 @@ def save(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
     return OK
 
 
-# What they may do
+# Permissions
 
 
 @command(
@@ -183,7 +183,7 @@ def cat(acl: Acl, _call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1).",
 )  # fmt: skip
 def dryrun(acl: Acl, table: Table, call: Call, argv: list[bytes]) -> bytes:
-    """Tells whether a user may run a command, without running it."""
+    """Checks whether a user may run a command, without running it."""
     user, request = acl.users.get(argv[2]), argv[3:]
     if user is None:
         raise CommandError(b"ERR User '%b' not found" % argv[2])
@@ -208,7 +208,7 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
     complexity="O(N), N: entries returned",
 )  # fmt: skip
 def log(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
-    """Tells what was denied lately, or forgets it."""
+    """Returns recent denials, or clears the log."""
     _check_at_most(argv, 3)
     if len(argv) == 3 and argv[2].upper() == b"RESET":
         acl.log.entries.clear()
@@ -235,7 +235,7 @@ def _told(entry: Entry, call: Call) -> bytes:
 
 @command(b"ACL|GENPASS", arity=-2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
 def genpass(_call: Call, argv: list[bytes]) -> bytes:
-    """Makes up a password: hexadecimal digits for a number of bits, 256 unless told."""
+    """Generates a random hexadecimal password, of 256 bits by default."""
     _check_at_most(argv, 3)
     bits = integer(argv[2]) if len(argv) == 3 else _PASSWORD_BITS
     if not 0 < bits <= _PASSWORD_BITS_MAX:

@@ -70,7 +70,7 @@ def waitaof(
 
 
 class _Wait:
-    """One client's WAITAOF: for what had been written when it came."""
+    """One client's WAITAOF, which waits for the writes made before it arrived."""
 
     def __init__(
         self, aof: Aof, replication: Replication, clients: Clients, call: Call, local: int, count: int

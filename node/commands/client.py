@@ -1,6 +1,6 @@
-"""CLIENT: looking at connections, naming, ending, pausing and unblocking them.
+"""CLIENT: inspecting, naming, killing, pausing and unblocking connections.
 
-What concerns client-side caching (CACHING, TRACKING, TRACKINGINFO, GETREDIR) is in tracking.py.
+The subcommands for client-side caching (CACHING, TRACKING, TRACKINGINFO, GETREDIR) are in tracking.py.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def _too_many_arguments(argv: list[bytes]) -> CommandError:
     )
 
 
-# Who is there
+# Listing clients
 
 
 @command(
@@ -54,7 +54,7 @@ def _too_many_arguments(argv: list[bytes]) -> CommandError:
     complexity="O(1)",
 )  # fmt: skip
 def id_(call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the number of this connection, which no other one ever has."""
+    """Returns the unique ID of this connection."""
     return number(call.session.id)
 
 
@@ -78,14 +78,14 @@ def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: li
     caller, now_ms, verbatim = call.session, call.now_ms, call.reply.verbatim
     if len(listed) <= LISTED_AT_ONCE:
         return verbatim(client_lines(listed, now_ms, caller, argv))
-    own = client_line(caller, now_ms, argv)  # before it waits
+    own = client_line(caller, now_ms, argv)  # before the caller blocks
     lines = (
         own if each is caller else client_line(each, now_ms) for each in listed if each.id in clients.sessions
     )
     return replies.answer(caller, caller, lines, lambda made: verbatim(b"\n".join([*made, b""])))
 
 
-# What a client says of itself
+# Attributes that a client sets
 
 
 @command(
@@ -93,7 +93,7 @@ def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: li
     complexity="O(1)",
 )  # fmt: skip
 def getname(call: Call, _argv: list[bytes]) -> bytes:
-    """Returns what this client has called itself, or null."""
+    """Returns the name of this connection, or null."""
     return call.reply.optional(call.session.name or None)
 
 
@@ -113,7 +113,7 @@ def setname(call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)", tips=_EVERYWHERE,
 )  # fmt: skip
 def setinfo(call: Call, argv: list[bytes]) -> bytes:
-    """Tells name or version of the client's library."""
+    """Sets the name or version of the client's library."""
     attribute = argv[2].lower()
     if attribute not in (b"lib-name", b"lib-ver"):
         raise CommandError(b"ERR Unrecognized option '%b'" % argv[2])
@@ -130,7 +130,7 @@ def setinfo(call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)",
 )  # fmt: skip
 def reply(call: Call, argv: list[bytes]) -> bytes:
-    """Turns replies on or off, or holds back that of the next command."""
+    """Turns replies on or off, or skips the reply to the next command."""
     session, mode = call.session, argv[2].upper()
     if mode == b"ON":
         session.reply_mode = ReplyMode.ON
@@ -169,7 +169,7 @@ def no_touch(call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=Config,
 )  # fmt: skip
 def import_source(config: Config, call: Call, argv: list[bytes]) -> bytes:
-    """Tells that this connection copies data from another server, and is to see expired keys."""
+    """Marks this connection as importing data, which lets it see expired keys."""
     if argv[2].lower() != b"off" and not config[IMPORT_MODE]:
         raise CommandError(b"ERR Server is not in import mode")
     call.session.imports = _on_or_off(argv[2])
@@ -182,8 +182,10 @@ def import_source(config: Config, call: Call, argv: list[bytes]) -> bytes:
     categories=_CONNECTION, complexity="O(1)",
 )  # fmt: skip
 def capa(call: Call, argv: list[bytes]) -> bytes:
-    """Tells what this client can do: `redirect`, which a replica outside of clusters then sends it to its
-    primary with. Words that are not known are passed over. Source: https://valkey.io/commands/client-capa/
+    """Declares the client's capabilities.
+
+    With `redirect`, a replica outside a cluster redirects the client to its primary. Unknown capabilities are
+    ignored. Source: https://valkey.io/commands/client-capa/
     """
     if any(word.lower() == b"redirect" for word in argv[2:]):
         call.session.follows_redirects = True
@@ -191,7 +193,7 @@ def capa(call: Call, argv: list[bytes]) -> bytes:
     return OK
 
 
-# What is done to others
+# Acting on other clients
 
 
 @command(
@@ -214,7 +216,7 @@ def kill(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
 
 
 def _kill(sessions: list[Session], caller: Session) -> None:
-    """Closes them, the caller's after its reply."""
+    """Closes the connections; the caller's own is closed after its reply."""
     for session in sessions:
         if session is caller:
             session.close_after_reply()
@@ -227,7 +229,7 @@ def _kill(sessions: list[Session], caller: Session) -> None:
     complexity="O(1)", needs=Clients,
 )  # fmt: skip
 def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
-    """Lets all commands, or only those that write, wait for some milliseconds."""
+    """Pauses all commands, or only writes, for some milliseconds."""
     if len(argv) > 4:
         raise _too_many_arguments(argv)
     mode = argv[3].upper() if len(argv) == 4 else b"ALL"
@@ -247,7 +249,7 @@ def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: clients that wait", needs=Clients,
 )  # fmt: skip
 def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
-    """Lets the commands go on that CLIENT PAUSE holds back."""
+    """Resumes the commands paused by CLIENT PAUSE."""
     clients.unpause(PAUSED_BY_CLIENT)
     return OK
 
@@ -257,7 +259,7 @@ def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=Clients,
 )  # fmt: skip
 def unblock(clients: Clients, _call: Call, argv: list[bytes]) -> bytes:
-    """Ends the wait of a client in a blocking command, as its time-out or an error would."""
+    """Unblocks a client in a blocking command, with a time-out or an error."""
     if len(argv) > 4:
         raise _too_many_arguments(argv)
     reason = argv[3].upper() if len(argv) == 4 else b"TIMEOUT"

@@ -1,7 +1,7 @@
-"""Which clients CLIENT LIST and CLIENT KILL concern: those that fit every option.
+"""The filters of CLIENT LIST and CLIENT KILL: a client must match every option.
 
-Most options have an opposite that begins with NOT-. One that is given twice counts as it was given last, but
-ids add up. Redis 8.8 knows the first seven of KILL, and of LIST only TYPE and ID.
+Most options have an opposite that starts with NOT-. If an option is given twice the last one wins, but ids
+accumulate. Redis 8.8 knows the first seven options of KILL, and only TYPE and ID for LIST.
 
 Source: https://valkey.io/commands/client-list/, https://valkey.io/commands/client-kill/
 """
@@ -22,7 +22,7 @@ from node.session.session import Session
 
 Wanted = Callable[[Session], bool]
 Reader = Callable[["Asked", bytes, bytes], Wanted]
-"""Of an option, by its name and its value. Raises CommandError."""
+"""Builds a filter from an option's name and value. Raises CommandError."""
 
 _NOT = b"NOT-"
 _TYPES = {
@@ -37,7 +37,7 @@ NOT_POSITIVE_ID = b"ERR client-id should be greater than 0"
 
 
 class Asked(NamedTuple):
-    """Who asks, and when."""
+    """The context of the request: the caller and the time."""
 
     caller: Session
     acl: Acl
@@ -45,7 +45,7 @@ class Asked(NamedTuple):
 
 
 def session_type(session: Session) -> bytes:
-    """normal, replica, pubsub or master: the words of CLIENT LIST TYPE."""
+    """normal, replica, pubsub or master, as in CLIENT LIST TYPE."""
     if session.from_primary:
         return b"master"
     if session.is_replica:
@@ -56,8 +56,8 @@ def session_type(session: Session) -> bytes:
 def chosen(
     clients: Clients, asked: Asked, words: list[bytes], *, skip_me: bool, not_an_id: bytes
 ) -> list[Session]:
-    """The clients that fit `words`, all when there are none. `skip_me` is whether that leaves out who asks,
-    as long as SKIPME does not say; `not_an_id` is the error for what is not an id. Raises CommandError.
+    """The clients that match the options in `words`; all if it is empty. `skip_me` is the default for SKIPME;
+    `not_an_id` is the error for an invalid id. Raises CommandError.
     """
     if not words and not skip_me:
         return list(clients.sessions.values())
@@ -93,7 +93,7 @@ def chosen(
 
 
 def _read_ids(words: list[bytes], place: int, ids: dict[int, None], not_an_id: bytes) -> int:
-    """Takes the numbers that stand at `place`; returns where the next option does."""
+    """Adds the ids from index `place` on to `ids`; returns the index of the next option."""
     ids[_id(integer(words[place], not_an_id))] = None
     place += 1
     while place < len(words):
@@ -178,7 +178,7 @@ def _ip(_asked: Asked, _option: bytes, value: bytes) -> Wanted:
 
 
 def _attribute(of: Callable[[Session], bytes]) -> Reader:
-    """Of something that a client has told; who has not told it fits no value."""
+    """A filter on a client attribute; a client that has not set it matches no value."""
     return lambda _asked, _option, value: lambda session: bool(value) and of(session) == value
 
 

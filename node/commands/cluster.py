@@ -1,4 +1,4 @@
-"""CLUSTER, READONLY, READWRITE and ASKING: the reading half. What changes the cluster is in cluster_admin.py.
+"""Read-only CLUSTER subcommands, READONLY, READWRITE and ASKING. For changes, see cluster_admin.py.
 
 Source: https://redis.io/commands/?group=cluster
 """
@@ -134,7 +134,7 @@ def slots(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
     _refuse_for_copy(cluster)
     told = _audience(access, call)
     entries = []
-    shards: dict[str, bytes] = {}  # who serves each, encoded once for all of its ranges
+    shards: dict[str, bytes] = {}  # each shard's nodes, encoded once for all of its ranges
     for first, last, members in views.slot_ranges(cluster, access.host.offset()):
         primary_id = members[0].node_id
         if primary_id not in shards:
@@ -144,7 +144,7 @@ def slots(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
 
 
 def _refuse_for_copy(cluster: Cluster) -> None:
-    """Raises CommandError: what a copy knows leads to the cluster of its original."""
+    """Raises CommandError on a copied node: its view would send clients to the original's cluster."""
     if cluster.core.copies.original:
         raise CommandError(copy_error(cluster.core))
 
@@ -326,7 +326,7 @@ def readwrite(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
 
 
 def _stands_alone(access: ClusterAccess, call: Call) -> bool:
-    """A replica outside of clusters has reads to offer, too, to a client that it may redirect (Valkey 8)."""
+    """Outside a cluster, a replica also offers reads to a client that accepts redirects (Valkey 8)."""
     return access.installed is None and call.session.follows_redirects
 
 

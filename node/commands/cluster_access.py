@@ -1,4 +1,4 @@
-"""What commands ask for that is there in cluster mode only."""
+"""Gives commands access to the services that exist only in cluster mode."""
 
 from __future__ import annotations
 

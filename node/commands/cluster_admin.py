@@ -1,4 +1,4 @@
-"""CLUSTER subcommands that change the cluster: arguments are checked here, the rules are the gossip core's.
+"""CLUSTER subcommands that change the cluster. Arguments are checked here; the gossip core has the rules.
 SETSLOT has a file of its own.
 
 Source: https://redis.io/commands/?group=cluster
@@ -32,12 +32,12 @@ def slot_argument(text: bytes) -> int:
 
 
 def node_argument(text: bytes) -> str:
-    """A node id as the core looks it up; one that is not an id is simply not known."""
+    """A node id in the form that the core looks up; a malformed id is simply an unknown node."""
     return text.decode("latin-1")
 
 
 def _ranges(argv: list[bytes]) -> list[int]:
-    """Slots of the pairs behind the subcommand. Raises CommandError."""
+    """The slots in the ranges that follow the subcommand. Raises CommandError."""
     if len(argv) % 2:
         name = b"|".join(argv[:2]).lower()
         raise CommandError(b"ERR wrong number of arguments for '%b' command" % name)
@@ -117,7 +117,7 @@ def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> 
     if words and words[0].upper() in (b"FORCE", b"TAKEOVER"):
         mode = FailoverMode(words.pop(0).upper().decode())
     if call.session.from_primary and len(words) == 2 and words[0].upper() == b"REPLICAID":
-        # The primary ends, and this one of its replicas is to take over: see Replication.hand_over.
+        # The primary is shutting down and names the replica that takes over: see Replication.hand_over.
         if words.pop().decode("latin-1") != cluster.core.state.me.node_id:
             return OK
         words.clear()

@@ -1,4 +1,4 @@
-"""CLUSTER MIGRATION: slots are fetched from their owner, in the way of Redis 8.
+"""CLUSTER MIGRATION: imports slots from their owner, as Redis 8 does.
 
 Source: Redis 8.8's replies.
 """
@@ -33,7 +33,7 @@ def read_slots(argv: list[bytes], start: int) -> SlotSet:
     complexity="O(N), N: slots", needs=ClusterAccess,
 )  # fmt: skip
 def migration(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
-    """Fetches slots with their keys from their owner; tells how far that is, and ends it."""
+    """Imports slots with their keys from their owner, or reports on or cancels an import."""
     migrations = access.migrations
     what = argv[2].upper()
     if what == b"IMPORT":
@@ -58,7 +58,7 @@ def migration(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
 
 
 def _name(argv: list[bytes]) -> bytes | None:
-    """That of `ID name`, None for ALL."""
+    """The name in `ID name`; None for ALL."""
     if len(argv) > 5:
         raise _wrong_number()
     option = argv[3].upper()

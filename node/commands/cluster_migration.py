@@ -1,6 +1,6 @@
-"""CLUSTER MIGRATESLOTS and its like: slots move from node to node at one go.
+"""CLUSTER MIGRATESLOTS and related subcommands: atomic slot migration.
 
-Source: https://valkey.io/commands/cluster-migrateslots/ and those beside it; texts of errors are Valkey 9's.
+Source: https://valkey.io/commands/cluster-migrateslots/ and related pages; error texts are Valkey 9's.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
     needs=ClusterAccess,
 )  # fmt: skip
 def migrateslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Moves slots with their keys to other nodes, each set of slots at one go."""
+    """Moves slots with their keys to other nodes, each set of slots atomically."""
     migrations = access.migrations
     check_can_start(access.cluster)
     state = access.cluster.core.state
@@ -78,7 +78,7 @@ def _target(access: ClusterAccess, name: bytes) -> str:
     complexity="O(N), N: migrations", needs=ClusterAccess,
 )  # fmt: skip
 def getslotmigrations(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Tells of ongoing and recent migrations of slots from and to this node."""
+    """Lists ongoing and recent slot migrations from and to this node."""
     told = []
     for job in access.migrations.jobs:
         pairs = [
@@ -107,7 +107,7 @@ def cancelslotmigrations(access: ClusterAccess, _call: Call, argv: list[bytes]) 
     complexity="That of the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def syncslots(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
-    """What nodes say to each other while slots move; nothing for clients."""
+    """An internal command that nodes use during slot migration."""
     migrations, word = access.migrations, argv[2].upper()
     if word in _OF_REDIS and not call.session.from_primary:
         return _of_redis(access, call.session, argv)
@@ -131,7 +131,7 @@ def syncslots(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
 
 
 def _of_redis(access: ClusterAccess, session: Session, argv: list[bytes]) -> bytes:
-    """What a node says that fetches slots: `node.slot_migration.pulled`."""
+    """Handles the subcommands sent by a node that pulls slots from us: see `node.slot_migration.pulled`."""
     source, word = access.migrations.source, argv[2].upper()
     if word == b"CONF":
         if len(argv) % 2 == 0:

@@ -1,20 +1,20 @@
-"""CLUSTER SETSLOT: a slot's state or owner, told to our replicas before it takes effect here.
+"""CLUSTER SETSLOT: sets a slot's state or owner, and propagates that to replicas before it takes effect.
 
-A primary that dies in the middle of a move leaves what it knew of it to the replica that takes its place: a
-source's successor goes on sending clients with ASK after the keys that have left, a target's successor owns
-the slots that were closed. So the order first goes into the replication stream, before whatever follows
-from it: keys that come or leave, and the reply.
+If a primary dies during a migration, the replica that takes over must know the migration's state. The
+source's successor keeps answering ASK for the keys that have left, and the target's successor owns the slots
+whose migration had finished. So SETSLOT enters the replication stream before anything that follows from it:
+keys that arrive or leave, and the reply.
 
-A client that changes slot by slot gives thousands of orders, each after the reply to the last, so an order
-waits neither for the disk nor for replicas, and is as safe as a write: it is in nodes.conf and on its way to
-the replicas when the reply leaves, and survives the death of the process. Who gives a TIMEOUT wants more: the
-order is carried out, synced to disk, and answered when all replicas have acknowledged it, and refused when
-they do not in time. That survives the loss of the machine too.
+A client that migrates slot by slot sends thousands of SETSLOTs, each after the previous reply. So by default
+SETSLOT waits neither for the disk nor for replicas, and is as safe as a write: when the reply leaves, the
+change is in nodes.conf and on its way to the replicas, and it survives a process crash. TIMEOUT asks for
+more: the change is applied, synced to disk and answered once all replicas have acknowledged it, and refused
+if they do not do so in time. Such a change also survives the loss of the machine.
 
-redis-server 7 refuses the order in the stream. So it is told to the replicas only when all of them say that
-they know it (REPLCONF version, from 8.0 on, as Valkey's replicas and ours do), and else not at all.
+redis-server 7 rejects SETSLOT in the replication stream. So we propagate it only if all replicas report that
+they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do).
 
-Source: https://valkey.io/commands/cluster-setslot/; texts of errors are those of Redis 7.2 and Valkey 8.
+Source: https://valkey.io/commands/cluster-setslot/; error texts are those of Redis 7.2 and Valkey 8.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def setslot(
     call: Call,
     argv: list[bytes],
 ) -> bytes | Block:
-    """Begins, ends or gives up the move of a slot."""
+    """Starts, completes or abandons the migration of a slot."""
     session, cluster = call.session, access.cluster
     slot = slot_argument(argv[2])
     access.migrations.refuse_if_moving(slot)
@@ -70,13 +70,13 @@ def setslot(
     def tell_replicas() -> None:
         replication.primary.flush()
         replication.stream.feed(call.db.index, argv[: 4 if action is SlotAction.STABLE else 5])
-        # Those that follow soon go together; when the core has drawn its conclusions, all have left.
+        # Orders in quick succession are sent together, at the latest when the core applies their effects.
         replication.primary.flush(with_next=not (order.waits or cluster.core.slots_concluded))
 
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=told, synced=order.waits)
         if concerns_shard and informed and not order.waits:
-            tell_replicas()  # before anything follows, as that we become a replica ourselves
+            tell_replicas()  # before any consequence, such as this node becoming a replica
 
     if not (informed and order.waits):
         cluster.order_slot(slot, carry_out)
@@ -94,9 +94,9 @@ def setslot(
 
 
 class _Order(NamedTuple):
-    """What is to be done, and the other node's id, "" for STABLE.
+    """The action, and the other node's id ("" for STABLE).
 
-    `waits`: for the replicas and the disk, until `deadline_ms`; None is for ever.
+    `waits`: whether to wait for the replicas and the disk, until `deadline_ms` (None: no limit).
     """
 
     action: SlotAction
@@ -122,13 +122,13 @@ def _order(call: Call, argv: list[bytes]) -> _Order:
 
 
 def _informed(replication: Replication) -> list[Replica]:
-    """The replicas that are to acknowledge the order; none when there is one that does not know it."""
+    """The replicas that must acknowledge the order; empty if any replica does not support SETSLOT."""
     online = replication.primary.replicas.online()
     return online if all(replica.knows_setslot for replica in online) else []
 
 
 def _answer(clients: Clients, session: Session, carry_out: Callable[[], None], _count: int) -> None:
-    """All replicas have the order."""
+    """Applies the order and replies, once all replicas have acknowledged it."""
     try:
         carry_out()
     except CommandError as refused:

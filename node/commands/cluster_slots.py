@@ -1,5 +1,5 @@
-"""Keys of whole slots, removed at once: CLUSTER FLUSHSLOT, and TRIMSLOTS, by which a primary of Redis 8 tells
-its replicas that slots have left it.
+"""Removing all keys of a slot at once: CLUSTER FLUSHSLOT, and TRIMSLOTS, which a Redis 8 primary sends to its
+replicas after slots have migrated away.
 
 Source: https://valkey.io/commands/cluster-flushslot/; the errors are those of Valkey 9.1 and Redis 8.8.
 """

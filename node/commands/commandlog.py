@@ -1,4 +1,4 @@
-"""SLOWLOG, and COMMANDLOG, of which it is a part: see node.observe.commandlog."""
+"""SLOWLOG and COMMANDLOG, which includes the slow log: see node.observe.commandlog."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""COMMAND: the table of commands, told to clients."""
+"""COMMAND: describes the command table to clients."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def _of_all(
     describe: Callable[[Command, Encoder], bytes],
     join: Callable[[list[bytes]], bytes],
 ) -> bytes | Block:
-    """Kept: a cluster's client asks for COMMAND when it connects, and redis-cli for the documentation."""
+    """Cached, because cluster clients send COMMAND when they connect, and redis-cli sends COMMAND DOCS."""
     encoder, kept = call.reply, table.descriptions
     name = (describe, encoder.version)
     if name in kept:
@@ -78,7 +78,7 @@ def info(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> b
 def docs(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
     if len(argv) == 2:
-        encoder = call.reply  # a piece is the name and the documentation
+        encoder = call.reply  # each piece holds both the name and the documentation
         return _of_all(
             table, replies, call, _named_docs, lambda made: encoder.map([(each, b"") for each in made])
         )
@@ -95,7 +95,7 @@ def _named_docs(described: Command, encoder: Encoder) -> bytes:
     complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
 def list_(table: Table, _call: Call, argv: list[bytes]) -> bytes:
-    """Names the commands, all or those that a filter lets pass."""
+    """Lists the names of all commands, or of those that match a filter."""
     if len(argv) == 2:
         return bulks(each.title for each in table.walk())
     if len(argv) != 5 or argv[2].upper() != b"FILTERBY":

@@ -45,7 +45,7 @@ def ping(call: Call, argv: list[bytes]) -> bytes:
     """Returns the server's liveliness response: PONG, or the argument."""
     if len(argv) > 2:
         raise CommandError(b"ERR wrong number of arguments for 'ping' command")
-    if call.session.in_subscriber_mode:  # where all is arrays, and a reply is told by its first word
+    if call.session.in_subscriber_mode:  # every reply is an array there, identified by its first element
         return array([bulk(b"pong"), bulk(argv[1] if len(argv) > 1 else b"")])
     if len(argv) == 1:
         return PONG
@@ -99,7 +99,7 @@ def reset(
     call: Call,
     _argv: list[bytes],
 ) -> bytes:
-    """Makes the connection as it was when it was new."""
+    """Resets the connection to its initial state."""
     session = call.session
     if session.is_replica or session.from_primary:
         raise CommandError(b"ERR can only reset normal client connections")
@@ -137,7 +137,7 @@ def auth(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=(Acl, Identity, Modules),
 )  # fmt: skip
 def hello(acl: Acl, identity: Identity, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
-    """Chooses the protocol version, optionally logs in and names the connection, and says who answers."""
+    """Chooses the protocol version, optionally logs in and sets a name, and describes the server."""
     version = 0
     if len(argv) > 1:
         version = integer(argv[1], b"ERR Protocol version is not an integer or out of range")
@@ -157,7 +157,7 @@ def hello(acl: Acl, identity: Identity, modules: Modules, call: Call, argv: list
 
 
 def _hello_options(argv: list[bytes]) -> tuple[tuple[bytes, bytes] | None, bytes | None]:
-    """User and password of AUTH, the name of SETNAME; None for what is not given."""
+    """The user and password from AUTH, and the name from SETNAME; each is None if not given."""
     login, name = None, None
     at = 2
     while at < len(argv):
@@ -182,7 +182,7 @@ def _greeting(identity: Identity, modules: Modules, session: Session) -> bytes:
 
 @cache
 def _around_id(encoder: Encoder, mode: str, is_replica: bool) -> list[bytes]:
-    """The greeting before the session's number, and from there to the list of modules."""
+    """The HELLO reply in two parts: up to the session id, and from there to the list of modules."""
     fields = [
         (bulk(b"server"), bulk(b"redis")),
         (bulk(b"version"), bulk(REDIS_VERSION.encode())),
@@ -197,6 +197,6 @@ def _around_id(encoder: Encoder, mode: str, is_replica: bool) -> list[bytes]:
 
 
 def check_attribute(value: bytes, refusal: bytes) -> None:
-    """What CLIENT LIST will show must be printable ASCII without spaces. Raises CommandError(refusal)."""
+    """Values shown by CLIENT LIST must be printable ASCII without spaces. Raises CommandError(refusal)."""
     if any(not 0x21 <= byte <= 0x7E for byte in value):
         raise CommandError(refusal)

@@ -1,6 +1,6 @@
-"""DEBUG: aids for those who test a server. Who may use it is told by enable-debug-command.
+"""DEBUG: aids for testing a server. enable-debug-command controls who may use it.
 
-Here are the command, and the subcommands that look into the server, stop it or load its data again.
+This file has the command itself and the subcommands that inspect the server, stall it or reload its data.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def debug(
     call: Call,
     argv: list[bytes],
 ) -> bytes:
-    """Looks into the server, and makes it misbehave."""
+    """Inspects the server, or makes it misbehave for tests."""
     if not may_use(config[ENABLE_DEBUG_COMMAND], call.session.address):
         raise CommandError(_DENIED)
     deps = DebugDeps(config, policy, log, saving, reload, aof, faults, scripting, cron, cluster)

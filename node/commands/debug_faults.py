@@ -1,4 +1,4 @@
-"""DEBUG FAULT: the switch of `node.base.faults`, for drills."""
+"""DEBUG FAULT: controls the fault injection of `node.base.faults`, for drills."""
 
 from __future__ import annotations
 

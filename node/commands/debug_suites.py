@@ -1,4 +1,4 @@
-"""The forms of DEBUG that test suites of Redis and its clients use: data to work with, replies of every kind,
+"""The DEBUG subcommands that the test suites of Redis and its clients use: test data, replies of every type,
 and switches that make a server behave in unusual ways.
 
 Source: what redis-server 7.0 answers to each.

@@ -5,7 +5,7 @@
     @SUBCOMMANDS.add(b"JMAP", arity=2, help=("JMAP", "    Do nothing."))
     def _jmap(_deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes: ...
 
-These are not the subcommands of a container (`node.registry.spec`): to COMMAND and ACL DEBUG is one command.
+These are not container subcommands (`node.registry.spec`): COMMAND and ACL see DEBUG as a single command.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from node.session.call import Call
 
 
 class DebugDeps(NamedTuple):
-    """The services that subcommands look into or switch."""
+    """The services that subcommands inspect or control."""
 
     config: Config
     policy: Policy
@@ -59,7 +59,7 @@ class Subcommand(NamedTuple):
 
 
 class Subcommands:
-    """A table of them by name, which begins with all that `others` have."""
+    """Subcommands by name; starts with all the entries of `others`."""
 
     def __init__(self, *others: Subcommands) -> None:
         self._by_name: dict[bytes, Subcommand] = {}
@@ -68,7 +68,7 @@ class Subcommands:
                 self._enter(name, subcommand)
 
     def add(self, name: bytes, *, arity: int, help: tuple[str, ...]) -> Callable[[Handler], Handler]:
-        """Declares the handler below. `help` is its syntax, then its meaning with four spaces in front."""
+        """A decorator that declares a handler. `help` is its syntax, then its meaning indented by four."""
 
         def declare(handler: Handler) -> Handler:
             self._enter(name, Subcommand(arity, help, handler))
@@ -94,7 +94,7 @@ class Subcommands:
 
 
 def unknown_form(argv: list[bytes]) -> CommandError:
-    """The error for a request that has none of the forms that HELP tells."""
+    """The error for a request that matches none of the forms in HELP."""
     return CommandError(
         b"ERR unknown subcommand or wrong number of arguments for '%b'. Try DEBUG HELP." % argv[1][:128]
     )

@@ -1,4 +1,4 @@
-"""The commands of the group scripting about functions: see node.scripting.
+"""The commands of the group scripting that deal with functions: see node.scripting.
 
 Source: https://redis.io/commands/?group=scripting
 """
@@ -44,7 +44,7 @@ _EVERYWHERE = ("request_policy:all_shards", "response_policy:all_succeeded")
 
 
 def _changed(call: Call) -> None:
-    """Replicas and the AOF are told, as of keys."""
+    """Records a change, so that the command is propagated to replicas and the AOF like a write to a key."""
     call.changed(EventClass.GENERIC, b"", b"")
 
 

@@ -41,7 +41,7 @@ container(b"HOTKEYS", group="server", since="8.6.0", summary="A container for co
     tips=(_SPECIAL,), needs=(HotKeys, ClusterAccess),
 )  # fmt: skip
 def start(hot_keys: HotKeys, access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Begins to track which keys cost most."""
+    """Starts tracking which keys cost most."""
     if hot_keys.is_active:
         raise CommandError(_ACTIVE)
     hot_keys.start(_wanted(access, argv))
@@ -78,8 +78,8 @@ def _wanted(access: ClusterAccess, argv: list[bytes]) -> Wanted:
 
 
 def _metrics(argv: list[bytes]) -> tuple[set[bytes], int]:
-    """Those asked for, and where the words behind them begin. Names that are not known are left out, so that
-    clients can ask for what later servers have.
+    """The requested metrics, and the index of the argument after them. Unknown names are ignored, so that
+    clients can ask for metrics that only newer servers have.
     """
     end = 4 + within(argv[3], 1, len(_METRICS), _METRICS_RANGE)
     if len(argv) < end:
@@ -93,7 +93,7 @@ def _metrics(argv: list[bytes]) -> tuple[set[bytes], int]:
 
 
 def _slots(access: ClusterAccess, count_text: bytes, words: list[bytes]) -> SlotSet:
-    """The slots of the option SLOTS, all of them this shard's. Raises CommandError."""
+    """The slots of the SLOTS option; all must belong to this shard. Raises CommandError."""
     if access.installed is None:
         raise CommandError(b"ERR SLOTS parameter cannot be used in non-cluster mode")
     count = within(count_text, 1, SLOT_COUNT, _SLOTS_RANGE)
@@ -148,7 +148,7 @@ def reset(hot_keys: HotKeys, _call: Call, _argv: list[bytes]) -> bytes:
     tips=("nondeterministic_output", _SPECIAL, "response_policy:special"), needs=(HotKeys, ClusterAccess),
 )  # fmt: skip
 def get(hot_keys: HotKeys, access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns which keys cost most while they were tracked, and what all calls did."""
+    """Returns the keys that cost most during tracking, and the totals of all calls."""
     tracked = hot_keys.last
     if tracked is None:
         return call.reply.optional(None)
@@ -181,7 +181,7 @@ def _range(first: int, last: int) -> bytes:
 
 
 def _totals(tracked: Tracked) -> Iterator[tuple[bytes, bytes]]:
-    """Of all calls; also of those in the slots asked for, and of those that were sampled there."""
+    """The totals for all calls, for calls in the selected slots, and for the sampled calls among those."""
     costs, has_slots = tracked.costs, tracked.wanted.slots is not None
     has_samples = has_slots and tracked.wanted.sample_ratio > 1
     if has_samples:
@@ -197,7 +197,7 @@ def _totals(tracked: Tracked) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _us(time_ns: int) -> int:
-    """No key that cost anything is told to have cost nothing."""
+    """Rounds up, so that a key with any cost is never reported as 0."""
     return -(-time_ns // 1000)
 
 

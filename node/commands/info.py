@@ -1,4 +1,4 @@
-"""INFO: its sections are told by node.observe and by the services."""
+"""INFO: node.observe and the services provide its sections."""
 
 from __future__ import annotations
 

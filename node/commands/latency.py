@@ -69,7 +69,7 @@ def graph(latency: Latency, call: Call, argv: list[bytes]) -> bytes:
     needs=Latency,
 )  # fmt: skip
 def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns a report on spikes for people."""
+    """Returns a human-readable report on latency spikes."""
     return call.reply.verbatim(latency.doctor().encode())
 
 
@@ -79,13 +79,13 @@ def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: commands",
 )  # fmt: skip
 def histogram(table: Table, timing: Timing, call: Call, argv: list[bytes]) -> bytes:
-    """Returns how many calls of commands took how long, cumulated."""
+    """Returns the cumulative latency distribution of commands."""
     told = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
     return call.reply.map([(bulk(each.title), _distribution(call, each)) for each in told])
 
 
 def _named(table: Table, names: list[bytes]) -> list[Command]:
-    """A container stands for itself and all its subcommands; a name that is not known for nothing."""
+    """A container name selects the container and all its subcommands; unknown names are ignored."""
     if not names:
         return table.called()
     found: dict[Command, None] = {}

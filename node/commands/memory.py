@@ -1,4 +1,4 @@
-"""MEMORY: what the server takes. MEMORY USAGE, about a key, is in node/engine/keys/sizes.pyx.
+"""MEMORY: the server's memory use. MEMORY USAGE, for a single key, is in node/engine/keys/sizes.pyx.
 
 Source: https://redis.io/commands/?group=server
 """
@@ -21,7 +21,7 @@ container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memo
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
 )  # fmt: skip
 def stats(report: MemoryReport, call: Call, _argv: list[bytes]) -> bytes:
-    """Tells what the server's memory is used for."""
+    """Returns a breakdown of the server's memory use."""
     return call.reply.map([(bulk(name), value) for name, value in _stats(call, report.figures())])
 
 
@@ -78,7 +78,7 @@ def doctor(report: MemoryReport, call: Call, _argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
 )  # fmt: skip
 def malloc_stats(call: Call, _argv: list[bytes]) -> bytes:
-    """Tells what the allocators know of themselves."""
+    """Returns the allocators' internal statistics."""
     return call.reply.verbatim(memory.statistics().encode())
 
 

@@ -1,4 +1,4 @@
-"""MIGRATE: atomically moves keys to another server. How it is done is in node.key_migration.
+"""MIGRATE: atomically moves keys to another server. The implementation is in node.key_migration.
 
 Source: https://redis.io/commands/migrate/; the texts of errors are those of Redis 7.2.
 """
@@ -21,7 +21,7 @@ _KEY_AND_KEYS = b"ERR When using MIGRATE KEYS option, the key argument must be s
 
 
 def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
-    """The keys of both forms; none where the two are mixed, which the handler has the words for."""
+    """The keys of either form; empty if the two forms are mixed, which the handler reports."""
     at = 6
     while at < len(argv):
         word = argv[at].upper()
@@ -88,5 +88,5 @@ def _order(argv: list[bytes]) -> Order:
 
 
 def _port(text: bytes) -> int:
-    """0, where nobody listens, for what is not a port: MIGRATE says then that it cannot connect."""
+    """0 for an invalid port. Nothing listens there, so MIGRATE reports that it cannot connect."""
     return int(text) if text.isdigit() and len(text) <= 5 and int(text) < 65536 else 0

@@ -1,4 +1,4 @@
-"""MODULE: commands that come from Python files. Who may load them is told by enable-module-command.
+"""MODULE: loads commands from Python files. enable-module-command controls who may load them.
 
 Source: https://redis.io/commands/?name=module
 """
@@ -22,7 +22,7 @@ _DENIED = (
     b"from a local connection, otherwise you need to set this option in the configuration file, and then "
     b"restart the server."
 )
-# Clients know this error by its whole text, so the reason is in the log alone.
+# Clients match the whole text of this error, so the reason goes only to the log.
 _NOT_LOADED = b"ERR Error loading the extension. Please check the server logs."
 _CHANGES = ADMIN | NOSCRIPT | NO_ASYNC_LOADING
 

@@ -14,7 +14,7 @@ from node.session.call import Call
     needs=Monitors,
 )  # fmt: skip
 def monitor(monitors: Monitors, call: Call, _argv: list[bytes]) -> bytes:
-    """Tells all commands that run, as they run."""
+    """Streams every command that the server runs."""
     session = call.session
     if session.deny_blocking:
         raise CommandError(b"ERR MONITOR isn't allowed for DENY BLOCKING client")

@@ -1,4 +1,4 @@
-"""OBJECT HELP. What OBJECT tells of keys is in node/engine/keys/commands.pyx."""
+"""OBJECT HELP. The subcommands that inspect keys are in node/engine/keys/commands.pyx."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ _ANOTHER_CHILD = (
     complexity="O(N), N: keys", needs=Saving,
 )  # fmt: skip
 def save(saving: Saving, _call: Call, _argv: list[bytes]) -> bytes:
-    """Saves the data set to disk while everybody waits."""
+    """Saves the data set to disk, blocking all clients."""
     if saving.in_progress:
         raise CommandError(_IN_PROGRESS)
     try:

@@ -1,7 +1,7 @@
 """The commands of the group pubsub: see node.clients.pubsub.
 
-What SUBSCRIBE and its kin answer are pushes, one for each channel, and so are sent where CLIENT REPLY holds
-replies back.
+The SUBSCRIBE family answers with pushes, one per channel. They are therefore sent even when CLIENT REPLY
+suppresses replies.
 
 Source: https://redis.io/commands/?group=pubsub
 """

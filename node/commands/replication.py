@@ -1,4 +1,4 @@
-"""REPLICAOF, FAILOVER, ROLE, WAIT, and what nodes say to each other: PSYNC, SYNC, REPLCONF."""
+"""REPLICAOF, FAILOVER, ROLE, WAIT, and the commands between nodes: PSYNC, SYNC, REPLCONF."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def slaveof(replication: Replication, config: Config, call: Call, argv: list[byt
     needs=(Replication, Config), complexity="O(1)",
 )  # fmt: skip
 def failover(replication: Replication, config: Config, _call: Call, argv: list[bytes]) -> bytes:
-    """Makes this primary change places with one of its replicas."""
+    """Makes this primary swap roles with one of its replicas."""
     if config[directives.CLUSTER_ENABLED]:
         raise CommandError(b"ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.")
     if len(argv) == 2 and argv[1].upper() == b"ABORT":
@@ -152,7 +152,7 @@ def wait(replication: Replication, call: Call, argv: list[bytes]) -> bytes | Blo
 
 @command(b"PSYNC", arity=-3, group="server", since="2.8.0", flags=_SYNC, needs=Replication)
 def psync(replication: Replication, call: Call, argv: list[bytes]) -> bytes:
-    """Begins replication to the asking node, from an offset when that is possible."""
+    """Starts replication to the calling node, from an offset if possible."""
     offset = parse_integer(argv[2])
     if offset is None:
         raise CommandError(NOT_INTEGER)
@@ -164,7 +164,7 @@ def psync(replication: Replication, call: Call, argv: list[bytes]) -> bytes:
 
 @command(b"SYNC", arity=1, group="server", since="1.0.0", flags=_SYNC, needs=Replication)
 def sync(replication: Replication, call: Call, _argv: list[bytes]) -> bytes:
-    """Begins replication to the asking node, as nodes before Redis 2.8 ask for it."""
+    """Starts replication to the calling node, as requested by versions before Redis 2.8."""
     replication.serve(call.session, None, -1)
     return b""
 
@@ -175,7 +175,7 @@ def sync(replication: Replication, call: Call, _argv: list[bytes]) -> bytes:
     flags=ADMIN | NOSCRIPT | LOADING | STALE | ALLOW_BUSY,
 )  # fmt: skip
 def replconf(replication: Replication, access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
-    """Tells the other side of a replication link something about this one."""
+    """An internal command that configures a replication link."""
     if len(argv) % 2 == 0:
         raise CommandError(SYNTAX)
     session = call.session

@@ -111,7 +111,7 @@ def script_flush(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
 
 
 def declare_kill(name: bytes, since: str, summary: str, *, wants_function: bool) -> None:
-    """SCRIPT KILL, and FUNCTION KILL: the one refuses to end what the other is for."""
+    """Declares SCRIPT KILL or FUNCTION KILL; each refuses to kill what the other is for."""
 
     def kill(scripting: Scripting, _call: Call, _argv: list[bytes]) -> bytes:
         scripting.runs.kill(wants_function)
@@ -145,7 +145,7 @@ def script_show(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=Scripting,
 )  # fmt: skip
 def script_debug(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Has this client's next script run under the debugger, or not."""
+    """Chooses whether this client's next script runs under the debugger."""
     mode = argv[2].upper()
     if mode not in (b"YES", b"SYNC", b"NO"):
         raise CommandError(b"ERR Use SCRIPT DEBUG YES/SYNC/NO")

@@ -63,7 +63,7 @@ def flushall(disposal: Disposal, config: Config, saving: Saving, call: Call, arg
 
 
 def flushes_later(config: Config, words: list[bytes]) -> bool:
-    """Whether values are freed little by little. `words` are a command's last: SYNC, ASYNC or none."""
+    """Whether to free values lazily. `words` are the command's last arguments: SYNC, ASYNC or nothing."""
     mode = words[0].upper() if words else b"ASYNC" if config[LAZYFREE_LAZY_USER_FLUSH] else b"SYNC"
     if len(words) > 1 or mode not in (b"SYNC", b"ASYNC"):
         raise CommandError(SYNTAX)
@@ -73,7 +73,7 @@ def flushes_later(config: Config, words: list[bytes]) -> bool:
 def _flush(
     call: Call, databases: list[Database], argv: list[bytes], disposal: Disposal, config: Config
 ) -> None:
-    """Empties databases. It is told even when there was nothing."""
+    """Empties databases. The flush is propagated even if they were already empty."""
     later = flushes_later(config, argv[1:])
     for expect in call.changes.on_flush:
         expect()
@@ -123,10 +123,10 @@ def time_(_call: Call, _argv: list[bytes]) -> bytes:
 
 @command(b"LOLWUT", arity=-1, group="server", since="5.0.0", flags=READONLY | FAST)
 def lolwut(call: Call, argv: list[bytes]) -> bytes:
-    """Draws a shoal, another one each time, and tells the version."""
+    """Draws a different shoal each time, and shows the version."""
     words = argv[1:]
     if len(words) >= 2 and words[0].upper() == b"VERSION":
-        integer(words[1])  # which of Redis's works is wanted; here there is this one
+        integer(words[1])  # selects the artwork in Redis; we have only one
         words = words[2:]
     sizes = [integer(word) for word in words[:2]]
     drawing = draw(call.now_ms, *sizes)
@@ -148,7 +148,7 @@ def shutdown(
     call: Call,
     argv: list[bytes],
 ) -> bytes | Block:
-    """Ends the server, or calls an end off that waits for replicas."""
+    """Shuts the server down, or aborts a shutdown that is waiting for replicas."""
     words = {word.upper() for word in argv[1:]}
     if not words <= _SHUTDOWN_WORDS or words >= {b"SAVE", b"NOSAVE"}:
         raise CommandError(SYNTAX)

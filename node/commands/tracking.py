@@ -1,4 +1,4 @@
-"""CLIENT TRACKING and what belongs to it: client-side caching, see node.clients.tracking.
+"""CLIENT TRACKING and related subcommands, for client-side caching: see node.clients.tracking.
 
 Source: https://redis.io/commands/client-tracking/ and its neighbours.
 """
@@ -24,7 +24,7 @@ _CONNECTION = ("connection",)
     complexity="O(N), N: prefixes", needs=(Tracking, Clients),
 )  # fmt: skip
 def tracking(tracking: Tracking, clients: Clients, call: Call, argv: list[bytes]) -> bytes:
-    """Chooses whether, and how, this client is told when what it has read is true no longer."""
+    """Turns invalidation messages for client-side caching on or off."""
     wanted = _options(clients, argv[3:])
     mode = argv[2].upper()
     if mode == b"ON":
@@ -67,7 +67,7 @@ def _options(clients: Clients, words: list[bytes]) -> Tracked:
     complexity="O(1)",
 )  # fmt: skip
 def caching(call: Call, argv: list[bytes]) -> bytes:
-    """Says whether the client keeps what the next command, or transaction, reads."""
+    """Chooses whether the keys read by the next command or transaction are tracked."""
     tracked, mode = call.session.tracked, argv[2].upper()
     if tracked is None:
         raise CommandError(
@@ -90,7 +90,7 @@ def caching(call: Call, argv: list[bytes]) -> bytes:
     complexity="O(1)",
 )  # fmt: skip
 def getredir(call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the number of the connection that hears for this one: 0 is itself, -1 that tracking is off."""
+    """Returns the client ID that invalidations are redirected to: 0 if none, -1 if tracking is off."""
     return number(_redirect_id(call.session.tracked))
 
 

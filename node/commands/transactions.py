@@ -43,7 +43,7 @@ def exec_(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: requests queued", needs=Transactions,
 )  # fmt: skip
 def discard(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
-    """Forgets the commands of a transaction, and what is watched."""
+    """Discards the queued commands of a transaction and unwatches all keys."""
     if call.session.queue is None:
         raise CommandError(b"ERR DISCARD without MULTI")
     transactions.discard(call.session)

@@ -9,7 +9,7 @@ from node.session.call import Call
 
 
 def deadline_ms(call: Call, text: bytes) -> int | None:
-    """A time-out → Unix milliseconds of its end, None for 0, for ever. Raises CommandError."""
+    """Converts a time-out to a deadline in Unix milliseconds; None for 0 (no limit). Raises CommandError."""
     timeout_ms = integer(text, b"ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise CommandError(b"ERR timeout is negative")

@@ -1,1 +1,1 @@
-"""The commands that a process in sentinel mode has in place of a node's; only such a process imports them."""
+"""The commands that replace a node's in sentinel mode; only a process in that mode imports them."""

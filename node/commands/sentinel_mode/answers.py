@@ -1,6 +1,6 @@
 """SENTINEL, and the commands that mean something else to a sentinel than to a node: PUBLISH, ROLE, INFO.
 
-These belong to the group "sentinel", and are in the table of a process in sentinel mode alone.
+These belong to the group "sentinel", and are in the command table only in sentinel mode.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ def get_master_addr_by_name(sentinels: Sentinels, call: Call, argv: list[bytes])
 
 @subcommand(b"IS-MASTER-DOWN-BY-ADDR", arity=6, since="2.8.4")
 def is_master_down_by_addr(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
-    """Tells another sentinel whether a master is down from here, and votes when it wants to lead."""
+    """Reports whether this sentinel sees a master as down, and votes for a leader if asked."""
     port, epoch = integer(argv[3], NOT_INTEGER), integer(argv[4], NOT_INTEGER)
     candidate = "" if argv[5] == b"*" else text_of(argv[5])
     answer = sentinels.asked(Question(Address(text_of(argv[2]), port), epoch, candidate))
@@ -147,7 +147,7 @@ def info(info: Info, call: Call, argv: list[bytes]) -> bytes:
 
 @subcommand(b"CKQUORUM", arity=3, since="2.8.4")
 def ckquorum(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
-    """Tells whether enough sentinels are up to call a master down, and to replace it."""
+    """Checks whether enough sentinels are up to declare a master down and to replace it."""
     with sentinels.order():
         usable, for_quorum, for_majority = sentinels.core.check_quorum(text_of(argv[2]))
     if for_quorum and for_majority:

@@ -1,4 +1,4 @@
-"""SENTINEL's orders: what to watch and how, and fail-overs by hand. Errors have the words of Redis 7.0."""
+"""SENTINEL subcommands that configure monitoring or force a fail-over. Error texts are Redis 7.0's."""
 
 from __future__ import annotations
 
@@ -71,8 +71,8 @@ def monitor(sentinels: Sentinels, clients: Clients, call: Call, argv: list[bytes
 
 
 def _wait_for_name(sentinels: Sentinels, clients: Clients, call: Call, host: str) -> Block:
-    """The request runs again when the name server has answered. Raises CommandError when it was not asked, or
-    knows no such host.
+    """Blocks the request until the DNS lookup finishes, then retries it. Raises CommandError if no lookup was
+    started or the host is unknown.
     """
     session = call.session
 
@@ -91,7 +91,7 @@ def _wait_for_name(sentinels: Sentinels, clients: Clients, call: Call, host: str
 
 @subcommand(b"REMOVE", arity=3, since="2.8.4")
 def remove(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
-    """Stops to watch a master."""
+    """Stops monitoring a master."""
     with sentinels.order() as now_ms:
         sentinels.core.remove(text_of(argv[2]), now_ms)
     return OK
@@ -109,7 +109,7 @@ def reset(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 @subcommand(b"FAILOVER", arity=3, since="2.8.4")
 def failover(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
-    """Has a replica take the place of a master that is well."""
+    """Forces a fail-over, even if the master is healthy."""
     with sentinels.order() as now_ms:
         sentinels.core.failover(text_of(argv[2]), now_ms)
     return OK
@@ -117,7 +117,7 @@ def failover(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 @subcommand(b"FLUSHCONFIG", arity=2, since="2.8.4")
 def flushconfig(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
-    """Writes the configuration file anew."""
+    """Rewrites the configuration file."""
     with sentinels.order() as now_ms:
         sentinels.core.flush_config(now_ms)
     if sentinels.is_unsaved:
@@ -141,7 +141,7 @@ def set_(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 
 def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, words: Iterator[str]) -> str:
-    """Takes the option's values off `words`; what its event says. Raises CommandError."""
+    """Consumes one option's values from `words`; returns the text of its event. Raises CommandError."""
     option = name.lower()
     count = 2 if option == "rename-command" else 1
     values = list(islice(words, count))
@@ -190,7 +190,7 @@ def _is_certificate_file(name: bytes) -> bool:
 
 
 def _set_globals(sentinels: Sentinels, words: list[str]) -> None:
-    """All of the settings, or none. Raises CommandError."""
+    """Applies all of the settings or none. Raises CommandError."""
     settings = sentinels.core.settings
     wanted = replace(settings)
     for name, value in zip(words[::2], words[1::2], strict=True):
@@ -237,7 +237,7 @@ def debug(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
 
 @subcommand(b"SIMULATE-FAILURE", arity=-3, since="3.2.0")
 def simulate_failure(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
-    """Has this sentinel crash in the midst of the next fail-over that it leads."""
+    """Makes this sentinel crash during the next fail-over that it leads."""
     kinds = {failure.name.lower().replace("_", "-").encode(): failure for failure in Failure if failure.name}
     wanted = NO_FAILURE
     for word in argv[2:]:
@@ -253,7 +253,7 @@ def simulate_failure(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> by
 
 @subcommand(b"PENDING-SCRIPTS", arity=2, since="2.8.4")
 def pending_scripts(sentinels: Sentinels, call: Call, _argv: list[bytes]) -> bytes:
-    """Lists the scripts that run, or wait to."""
+    """Lists the running and scheduled scripts."""
     now_ms = sentinels.now_ms()
     told = []
     for job in sentinels.scripts.jobs:

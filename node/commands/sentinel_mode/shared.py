@@ -1,4 +1,4 @@
-"""What the commands of a sentinel share."""
+"""Helpers shared by the sentinel commands."""
 
 from __future__ import annotations
 
