@@ -14,9 +14,7 @@ def main() -> None:
 
 
 def document() -> str:
-    """All directives but the hidden ones, in three tables: those that count, those that will, those that are
-    ignored.
-    """
+    """All directives except hidden ones, in three tables: supported, not supported yet, and ignored."""
     shown = [directive for directive in TABLE if not directive.hidden]
     lines = _head("meaning")
     lines += [

@@ -1,4 +1,4 @@
-"""Rules that a value must meet beyond its kind. Each raises ConfigError."""
+"""Checks that a value must pass beyond those of its kind. Each raises ConfigError."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from node.config.directive import ConfigError
 
 T = TypeVar("T")
 
-HOSTNAME_LIMIT = 256  # bytes, with the terminator that the bus extension of the host name needs
+HOSTNAME_LIMIT = 256  # bytes, including the terminator that the bus's hostname extension needs
 
-# What Redis refuses, and blanks and commas, with which it would write a nodes.conf that it cannot read.
+# The characters that Redis refuses, plus blanks and commas, which make it write an unreadable nodes.conf.
 _NOT_IN_NODE_NAMES = re.compile(r"[!#$%&()*+:;<>?@\[\]^{|}~,\s\x00-\x1f\x7f]")
 
 
@@ -39,13 +39,13 @@ def hostname(value: str) -> None:
 
 
 def node_name(value: str) -> None:
-    """A name for people, without the characters that nodes.conf gives a meaning."""
+    """A human-readable name, without the characters that are special in nodes.conf."""
     if _NOT_IN_NODE_NAMES.search(value):
         raise ConfigError("Announced human node name contained invalid character")
 
 
 def zone(value: str) -> None:
-    """An availability zone; it stands in INFO and in nodes.conf, where some characters have a meaning."""
+    """An availability zone; it appears in INFO and in nodes.conf, where some characters are special."""
     if _NOT_IN_NODE_NAMES.search(value):
         raise ConfigError("Availability zone contained invalid character")
 
@@ -63,7 +63,7 @@ def ipv6(value: str) -> None:
 
 
 def only(value: T, otherwise: str) -> Callable[[T], None]:
-    """The one value that does not ask for what is not served; `otherwise` says why, and what to do."""
+    """Accepts only `value`, the one that we support; `otherwise` explains why, and what to do."""
 
     def check(given: T) -> None:
         if given != value:
@@ -73,7 +73,7 @@ def only(value: T, otherwise: str) -> Callable[[T], None]:
 
 
 def not_empty(directive: str) -> Callable[[str], None]:
-    """Any text but the empty one."""
+    """Any non-empty text."""
 
     def check(value: str) -> None:
         if not value:

@@ -1,7 +1,7 @@
 """The values of a node's directives: typed reading, changes with hooks, and what the CONFIG command needs.
 
-Reading is one dict lookup: `config[MAXCLIENTS]` is an int. What reads a value for every command keeps a copy
-of its own and refreshes it in a hook (`on_change`).
+A read is one dict lookup: `config[MAXCLIENTS]` is an int. Code that needs a value for every command keeps its
+own copy and refreshes it in a hook (`on_change`).
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Config:
 
     warn: Callable[[str], None]
     notice: Callable[[str], None]
-    """Lines for the log, which is made by what stands here, and gives both (`node.observe.log.open_log`)."""
+    """Log writers, set by `node.observe.log.open_log`: the log itself is built from this config."""
 
     def __init__(self, path: str = "") -> None:
         self.path = path
@@ -39,18 +39,18 @@ class Config:
         self._values: dict[Directive[Any], Any] = {directive: directive.default for directive in TABLE}
         self._values[DIR] = os.getcwd()
         self._hooks: dict[Directive[Any], list[Hook]] = {}
-        self.answers: dict[int, bytes] = {}  # to CONFIG GET *, by protocol version, until a value changes
+        self.answers: dict[int, bytes] = {}  # cached replies to CONFIG GET *, by protocol version
 
     def __getitem__(self, directive: Directive[T]) -> T:
         value: T = self._values[directive]
         return value
 
     def source(self, directive: Directive[Any]) -> Item:
-        """For a field of INFO."""
+        """A live source of the directive's value, for an INFO field."""
         return Item(self._values, directive)
 
     def store(self, directive: Directive[T], value: T) -> None:
-        """Set a value with no checks or hooks: at the start, and after commands (REPLICAOF) that did it."""
+        """Set a value without checks or hooks: at startup, or after a command (REPLICAOF) has applied it."""
         self._values[directive] = value
         self.answers.clear()
 
@@ -62,16 +62,16 @@ class Config:
         self.on_change_of((directive,), lambda: hook(self[directive]))
 
     def on_change_of(self, directives: Iterable[Directive[Any]], hook: Hook) -> None:
-        """The same for directives that are applied together: one CONFIG SET of several calls `hook` once."""
+        """Like `on_change` for a group: a CONFIG SET that changes several of them calls `hook` once."""
         for directive in directives:
             self._hooks.setdefault(directive, []).append(hook)
 
     def resolve(self, path: str) -> str:
-        """A path as it is meant in a directive: relative to `dir`."""
+        """Resolve a directive's path relative to `dir`."""
         return os.path.join(self[DIR], path)
 
     def unserved(self) -> list[Directive[Any]]:
-        """Directives that ask for what this server does not do yet. To ask for less than nothing is fine."""
+        """Directives set to request a feature that is not supported yet. Turning one off is fine."""
         return [directive for directive in TABLE if self._is_unserved(directive)]
 
     def _is_unserved(self, directive: Directive[Any]) -> bool:
@@ -79,7 +79,7 @@ class Config:
         return bool(directive.later and value and value != directive.default)
 
     def get(self, patterns: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
-        """What CONFIG GET answers: names (aliases too), values. Hidden directives must be named in full."""
+        """Names (aliases too) and values for CONFIG GET. Hidden directives must be named in full."""
         found: dict[bytes, tuple[bytes, bytes]] = {}
         for pattern in patterns:
             for name in self._names(pattern):
@@ -88,7 +88,7 @@ class Config:
         return list(found.values())
 
     def _names(self, pattern: bytes) -> list[bytes]:
-        """The names `pattern` means; one without magic is given back in the case the client wrote it in."""
+        """The names that match `pattern`; a name without wildcards is returned in the client's spelling."""
         if not any(magic in pattern for magic in b"*?["):
             return [pattern] if pattern.lower() in BY_NAME else []
         matches = compile_glob(pattern, nocase=True)
@@ -97,10 +97,10 @@ class Config:
     def set_many(
         self, pairs: Sequence[tuple[bytes, bytes]], *, allow_protected: bool = False, is_loading: bool
     ) -> None:
-        """CONFIG SET: all of the pairs of name and value, or none. Raises CommandError with Redis's texts.
+        """CONFIG SET: apply all of the name-value pairs or none. Raises CommandError with Redis's texts.
 
-        `allow_protected` is whether this client may change protected directives; `is_loading` whether a data
-        set is being loaded, when some directives must stay as they are.
+        `allow_protected` says whether this client may change protected directives. `is_loading` says whether
+        a data set is being loaded, during which some directives must not change.
         """
         directives = _settable(pairs, allow_protected, is_loading)
         values: dict[Directive[Any], Any] = {}
@@ -150,7 +150,7 @@ class Config:
     def contribute(self, word: str, lines: Callable[[], Iterable[bytes]]) -> None:
         """Have CONFIG REWRITE replace the lines of a `word` that is not a directive (user, loadmodule).
 
-        Where nobody contributes, such lines stay as they are.
+        Such lines are left unchanged if nothing contributes them.
         """
         self._other_lines[word] = lines
 
@@ -159,9 +159,9 @@ class Config:
         self._left_out.update(directives)
 
     def rewritten(self, old: bytes, *, everything: bool = False) -> bytes:
-        """The text of the configuration file after CONFIG REWRITE, where it was `old`.
+        """The text that CONFIG REWRITE makes of the configuration file `old`.
 
-        With `everything` directives at their defaults are in it too.
+        With `everything`, directives at their defaults are included too.
         """
         directives = [
             (directive.name.encode(), self._lines(directive))
@@ -180,7 +180,7 @@ class Config:
         return directive.lines(self._values[directive])
 
     def rewrite(self, *, everything: bool = False) -> None:
-        """CONFIG REWRITE, with `everything` also of directives at their defaults.
+        """CONFIG REWRITE; with `everything`, directives at their defaults are written too.
 
         Raises CommandError when there is no file, or it cannot be read or written.
         """
@@ -197,7 +197,7 @@ class Config:
 def _settable(
     pairs: Sequence[tuple[bytes, bytes]], allow_protected: bool, loading: bool
 ) -> list[Directive[Any]]:
-    """What CONFIG SET names: each must be known, changeable and named once. Raises CommandError."""
+    """The directives in a CONFIG SET; each must be known, mutable and named once. Raises CommandError."""
     directives: dict[bytes, Directive[Any]] = {}  # a name and its alias are not duplicates; the last counts
     for name, _ in pairs:
         directive = BY_NAME.get(name.lower())

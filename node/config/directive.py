@@ -1,7 +1,7 @@
-"""What a directive is: a name, a kind (how its value is read and shown), a default, rules for changing it.
+"""A directive: a name, a kind (how its value is parsed and shown), a default, and rules for changing it.
 
-The table (`table.py`) declares one `Directive[T]` for each name; `Config` holds the values. A directive knows
-no value of its own, so that several nodes can live in one process.
+The table (`table.py`) declares one `Directive[T]` for each name; `Config` holds the values. A directive holds
+no value itself, so that several nodes can live in one process.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class ConfigError(Exception):
 
 
 class FileLine(NamedTuple):
-    """A line CONFIG REWRITE has for a directive; if not `forced`, it only replaces a line that is there."""
+    """A line that CONFIG REWRITE writes; unless `forced`, it only replaces an existing line."""
 
     text: bytes
     forced: bool
@@ -33,26 +33,26 @@ class Kind(abc.ABC, Generic[T]):
     """How the values of a directive are read, shown by CONFIG GET and written to a file."""
 
     multi_arg = False  # takes any number of words; CONFIG SET splits its one argument at spaces
-    accumulates = False  # several lines in a file add up, where otherwise the last one wins
+    accumulates = False  # several lines in a file add up; otherwise the last one wins
 
     @abc.abstractmethod
     def parse(self, words: Sequence[bytes], old: T, /) -> T:
-        """The value that `words` mean where `old` stood before. Raises ConfigError."""
+        """Parses `words`; `old` is the previous value. Raises ConfigError."""
 
     @abc.abstractmethod
     def format(self, value: T) -> bytes:
         """As CONFIG GET prints it."""
 
     def combine(self, earlier: T, later: T) -> T:
-        """What two lines of one file mean together, for kinds that accumulate."""
+        """Merges the values of two lines in one file, for kinds that accumulate."""
         raise AssertionError(f"{type(self).__name__} does not accumulate: {earlier!r}, {later!r}")
 
     def written(self, value: T) -> bytes:
-        """As it is written behind the name in a configuration file."""
+        """The value as written after the name in a configuration file."""
         return self.format(value)
 
     def lines(self, name: bytes, value: T, default: T, /) -> list[FileLine]:
-        """The lines of a configuration file; none means that the directive must not be in the file."""
+        """The lines for a configuration file; empty if the directive must not be in the file."""
         return [FileLine(name + b" " + self.written(value), value != default)]
 
     @abc.abstractmethod
@@ -64,11 +64,11 @@ class Kind(abc.ABC, Generic[T]):
 class Directive(Generic[T]):
     """One configuration directive, compared and hashed by identity: reading a value is one dict lookup.
 
-    `ignored` says why a directive of redis-server means nothing to this server: it is accepted and shown, and
-    has no effect. `later` says what does not happen yet that a directive is about: whoever sets it is told so
-    in the log. `protected` ones need enable-protected-configs, `hidden` ones are shown only when named in
-    full, the values of `sensitive` ones must not reach logs, `deny_loading` ones cannot change while data is
-    loaded, and a `volatile` one names a file that may have changed: given again as it was, it is read again.
+    `ignored` says why a redis-server directive has no effect here; it is still accepted and shown. `later`
+    names the feature that is not implemented yet; setting the directive logs that text. `protected`
+    directives need enable-protected-configs, and `hidden` ones are shown only when named in full. Values of
+    `sensitive` ones must not reach logs, and `deny_loading` ones cannot change while data is loading. A
+    `volatile` one names a file that may have changed, so setting the same value again rereads the file.
     """
 
     name: str
@@ -87,7 +87,7 @@ class Directive(Generic[T]):
     check: Callable[[T], None] | None = None  # raises ConfigError
 
     def parse(self, words: Sequence[bytes | str], old: T | None = None) -> T:
-        """The value `words` stand for; `old` is what it was before (else the default). Raises ConfigError."""
+        """Parses `words`; `old` is the previous value (None: the default). Raises ConfigError."""
         encoded = [
             word.encode("utf-8", "surrogateescape") if isinstance(word, str) else word for word in words
         ]
@@ -100,7 +100,7 @@ class Directive(Generic[T]):
 
     @property
     def unserved_line(self) -> str:
-        """For the log, when a value is given that asks for what comes later."""
+        """The log line for a value that asks for a feature that is not implemented yet."""
         return f"Directive {self.name} is accepted but not served yet: {self.later}"
 
     def format(self, value: T) -> bytes:

@@ -1,8 +1,8 @@
-"""From arguments and redis.conf to a Config: the start of a node.
+"""Builds a node's Config at startup, from the command line and redis.conf.
 
-The file comes first, then standard input if `-` is given, then the options of the command line, written as
-lines of a file; the last word on a directive counts. A line that is wrong ends the start with a report that
-names it. The syntax is that of redis.io/docs/management/config: a directive and its words, quotes as in
+The file is read first, then standard input if `-` is given, then the command-line options, converted to
+configuration lines. The last value of a directive wins. An invalid line aborts startup with a report that
+names it. The syntax is that of redis.io/docs/management/config: a directive and its arguments, quotes as in
 `split_line`, # comments.
 """
 
@@ -40,7 +40,7 @@ _DEPRECATED = frozenset((b"list-max-ziplist-entries", b"list-max-ziplist-value",
 
 
 class Line(NamedTuple):
-    """A line of a configuration: where it stands (`number` from 1), its text, and its words."""
+    """A configuration line: its source and `number` (from 1), its text, and its words."""
 
     source: str
     number: int
@@ -57,7 +57,7 @@ class ConfigFileError(Exception):
         self.line = line
 
     def report(self, version: str) -> str:
-        """What is printed to standard error before the exit with status 1."""
+        """The text printed to standard error before exiting with status 1."""
         if self.line is None:
             return f"Fatal error, {self.reason}\n"
         text = _shown(self.line).decode("utf-8", "backslashreplace")
@@ -69,7 +69,7 @@ class ConfigFileError(Exception):
 
 
 class Arguments(NamedTuple):
-    """The command line taken apart. `path` is absolute, "" without a file; `options` are lines of a file."""
+    """The parsed command line. `path` is absolute, "" without a file; `options` are configuration lines."""
 
     path: str = ""
     stdin: bool = False
@@ -81,8 +81,9 @@ class Arguments(NamedTuple):
 
 @dataclass(slots=True)
 class Startup:
-    """A configuration that was read. `others` are the lines that other parts of the node own, by first word:
-    user, loadmodule, rename-command, sentinel, and module.name."""
+    """A loaded configuration. `others` holds the lines that other parts of the node handle, by first word:
+    user, loadmodule, rename-command, sentinel, and module.name.
+    """
 
     config: Config
     others: dict[str, list[Line]] = field(default_factory=dict)
@@ -90,7 +91,7 @@ class Startup:
 
 
 def parse_arguments(argv: Sequence[str]) -> Arguments:
-    """redis-server's style, without the program's name: `[file.conf] [--directive value …]… [-]`."""
+    """Parses redis-server's syntax, without the program name: `[file.conf] [--directive value …]… [-]`."""
     if argv and argv[0] in ("-v", "--version"):
         return Arguments(version=True)
     if argv and argv[0] in ("-h", "--help"):
@@ -108,10 +109,10 @@ def parse_arguments(argv: Sequence[str]) -> Arguments:
 
 
 def _options(words: Iterable[str], path: str) -> bytes:
-    """`--name value` as lines of a file.
+    """Converts `--name value` options to configuration lines.
 
-    A word with two dashes begins a new option only if the one before has a value, since a value may begin
-    with dashes too; --save alone is an exception, as for redis-server: it means `save ""`.
+    An argument with two dashes starts a new option only if the previous option has a value, since a value may
+    start with dashes too. As in redis-server, a bare --save is an exception: it means `save ""`.
     """
     lines: list[list[bytes]] = []
     complete = True
@@ -149,7 +150,7 @@ def load(arguments: Arguments, read_stdin: Callable[[], bytes] | None = None) ->
 
 
 class _Reader:
-    """Takes lines in one by one; later lines override earlier ones."""
+    """Reads lines one by one; later lines override earlier ones."""
 
     def __init__(self, config: Config, sentinel: bool) -> None:
         self.startup = Startup(config, as_sentinel=sentinel)
@@ -230,7 +231,7 @@ class _Reader:
             self.read_file(found, line)
 
     def finish(self) -> Startup:
-        """What can only be judged when all lines are known."""
+        """Runs the checks that need all lines to be known."""
         config = self.config
         if config[CLUSTER_ENABLED]:
             if not config[CLUSTER_PORT] and config[PORT] > _PORT_MAX - BUS_PORT_OFFSET:
@@ -264,7 +265,7 @@ def _decoded(data: bytes, source: str) -> bytes:
 
 
 def _missing_dashes(path: str) -> str:
-    """A hint, when a word of the command line is a directive and not the file it is taken for."""
+    """A hint for a command-line argument that was taken for a file but names a directive."""
     name = os.path.basename(path)
     return f" (did you mean --{name}?)" if os.fsencode(name).lower() in BY_NAME else ""
 
@@ -284,7 +285,7 @@ def _reason(error: OSError | ValueError) -> str:
 
 def _nearest(name: bytes) -> str:
     """A hint, when a known directive looks much like this one."""
-    import difflib  # a start that goes well needs none
+    import difflib  # needed only when startup fails
 
     known = [_text(other) for other, directive in BY_NAME.items() if not directive.hidden]
     close = difflib.get_close_matches(_text(name), known, n=1, cutoff=0.7)

@@ -1,6 +1,6 @@
 """The common kinds of values: yes/no, integers, amounts of memory, choices, texts.
 
-Reasons are worded as Redis 7.2 words them, since clients and test suites look at them.
+Error texts are those of Redis 7.2, because clients and test suites check them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _UNITS = {
 def parse_memory(word: bytes) -> int | None:
     """Bytes from `512`, `100mb`, `1k` (1000), `1kb` (1024) …, or None. At most 64 bits.
 
-    Redis takes `mb` and the empty word for 0, which turns a slip into "no limit": here they are refused.
+    Redis reads a bare `mb` or an empty string as 0, which turns a typo into "no limit"; we refuse them.
     """
     match = _MEMORY.fullmatch(word)
     if match is None:
@@ -68,7 +68,7 @@ class YesNo(Kind[bool]):
 
 
 class Integer(Kind[int]):
-    """An integer between `low` and `high`; what lies outside of `cap` is cut to it without an error."""
+    """An integer between `low` and `high`; a value outside `cap` is clamped without an error."""
 
     def __init__(self, low: int, high: int, cap: tuple[int, int] | None = None) -> None:
         self.low = low
@@ -168,9 +168,7 @@ class Octal(Kind[int]):
 
 
 class Choice(Kind[str]):
-    """One of several words, in letters of any case; those that are keys of `synonyms` are accepted for
-    another and shown as it.
-    """
+    """One of several words, in any case. A key of `synonyms` is accepted for its value and shown as that."""
 
     def __init__(self, words: Sequence[str], synonyms: dict[str, str] | None = None) -> None:
         self.words = tuple(words)
@@ -193,7 +191,7 @@ class Choice(Kind[str]):
 class Text(Kind[str]):
     """A text: a path, host or name. Bytes that are not UTF-8 survive as surrogates (see os.fsencode).
 
-    Where `unset` is true an empty text means that the directive is not set, and it is left out of files.
+    If `unset` is true, an empty text means that the directive is not set, and it is left out of files.
     """
 
     def __init__(self, *, unset: bool) -> None:

@@ -1,5 +1,5 @@
-"""What follows from several directives: up to where collections are stored compactly, as the values take
-them, and how much output may wait for a replica.
+"""Limits derived from several directives: the compact-encoding thresholds of collections, in the form that
+values use, and the output buffer limit of replicas.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ COLLECTION_LIMITS: tuple[Directive[Any], ...] = (
 
 
 def limits_of(config: Config) -> Limits:
-    """The limits that `config` sets at this moment; one that has changed makes others."""
+    """A snapshot of the limits in `config`; a change to a directive needs a new one."""
     return Limits(
         list_max_listpack_size=config[table.LIST_MAX_LISTPACK_SIZE],
         hash_max_listpack_entries=config[table.HASH_MAX_LISTPACK_ENTRIES],
@@ -62,7 +62,7 @@ def limits_of(config: Config) -> Limits:
 
 
 def check_sparse_slices(config: Config) -> None:
-    """Has CONFIG SET refuse thresholds of arrays between which a slice would go to and fro."""
+    """Makes CONFIG SET refuse array thresholds that would flip a slice between sparse and dense."""
 
     def fits() -> bool:
         most = config[table.ARRAY_SPARSE_KMAX]
@@ -81,8 +81,8 @@ def check_sparse_slices(config: Config) -> None:
 
 
 def replica_output_limit(config: Config) -> BufferLimit:
-    """client-output-buffer-limit of replicas. A hard limit below the backlog's size counts as that: who comes
-    back gets as much at once.
+    """client-output-buffer-limit for replicas. A hard limit below the backlog size is raised to that size,
+    because a reconnecting replica may be sent the whole backlog at once.
     """
     limit = config[table.CLIENT_OUTPUT_BUFFER_LIMIT].replica
     backlog_bytes = config[table.REPL_BACKLOG_SIZE]

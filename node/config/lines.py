@@ -1,8 +1,8 @@
-"""A line of redis.conf → its words, and the comment behind them.
+"""Splits a line of redis.conf into its words and its trailing comment.
 
-redis-server knows comments on lines of their own only, and takes `#` and what follows for further values.
-Here they are a comment where they cannot be meant, behind a value. Where they can, in an unquoted password,
-the line is refused.
+redis-server allows comments only on lines of their own, and treats a trailing `#` and what follows as more
+values. We treat them as a comment where they cannot be meant as values. Where they could be, as in an
+unquoted password, the line is refused.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from node.base.tokens import split_words
 from node.config.directive import ConfigError
 from node.config.table import BY_NAME
 
-# Words that begin lines of a file without being directives with a value.
+# Keywords that may start a line of a file but are not directives with a value.
 FILE_ONLY = frozenset((b"include", b"rename-command", b"user", b"loadmodule", b"sentinel"))
 
 _hash_behind_blank = re.compile(rb"[ \t]+(?=#)")
@@ -22,7 +22,7 @@ _lone_hash = re.compile(rb"#[ \t]")
 
 
 def split_line(line: bytes) -> tuple[list[bytes], bytes]:
-    """The words of a line, and its comment, `#` included, or nothing. Raises ConfigError."""
+    """The words of a line, and its comment (with the `#`; empty if none). Raises ConfigError."""
     if b'"' not in line and b"'" not in line and (wrong := lookalike(line)):
         raise ConfigError(wrong)
     for blank in _hash_behind_blank.finditer(line):
@@ -31,7 +31,7 @@ def split_line(line: bytes) -> tuple[list[bytes], bytes]:
             continue  # inside quotes, or the first value
         name, comment = words[0].lower(), line[blank.end() :]
         if (name in FILE_ONLY or b"." in name) and not _lone_hash.match(comment):
-            continue  # `#` begins rules of users, and may begin names
+            continue  # ACL password hashes start with `#`, and names may too
         directive = BY_NAME.get(name)
         if directive is not None and directive.sensitive:
             raise ConfigError(

@@ -1,4 +1,4 @@
-"""The kinds of single directives: save points, output buffer limits, key-space events, addresses, …"""
+"""Kinds specific to single directives: save points, output buffer limits, key-space events, addresses, …"""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from node.config.kinds import INT_MAX, LONG_MAX, format_memory, parse_memory
 
 Network: TypeAlias = "IPv4Network | IPv6Network"
 
-# Some values are read with C's strtol in Redis: signs and leading zeros are welcome.
+# Redis parses some values with C's strtol, which accepts signs and leading zeros.
 _LOOSE_INTEGER = re.compile(rb"[ \t\n\v\f\r]*[+-]?[0-9]{1,19}")
 
 
@@ -30,7 +30,7 @@ class SavePoint(NamedTuple):
 
 
 class SavePoints(Kind[tuple[SavePoint, ...]]):
-    """Pairs of seconds and changes; several lines of a file add up, `save ""` takes back the earlier ones."""
+    """Pairs of seconds and changes; several lines of a file add up, and `save ""` clears earlier ones."""
 
     multi_arg = True
     accumulates = True
@@ -66,7 +66,7 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
         _default: tuple[SavePoint, ...],
         /,
     ) -> list[FileLine]:
-        # Always written: one `save` line in a file switches the defaults off, and so must be exact.
+        # Always written: any `save` line in a file turns the defaults off, so the lines must be complete.
         return [FileLine(b"%s %d %d" % (name, *point), True) for point in value] or [
             FileLine(name + b' ""', True)
         ]
@@ -92,7 +92,7 @@ class OutputBufferLimits(NamedTuple):
 
 
 class OutputBufferLimitsKind(Kind[OutputBufferLimits]):
-    """Groups of class, hard limit, soft limit and soft seconds; classes that are not named keep theirs."""
+    """Groups of class, hard limit, soft limit and soft seconds; classes not named keep their limits."""
 
     multi_arg = True
 
@@ -171,7 +171,7 @@ EVENT_LETTERS = {
     b"d": NOTIFY_MODULE,
     b"a": NOTIFY_ARRAY,
 }
-NOTIFY_ALL = sum(EVENT_LETTERS.values())  # A: what clients did to keys, whatever these were before
+NOTIFY_ALL = sum(EVENT_LETTERS.values())  # A: operations on keys, regardless of their previous state
 REPLACED_LETTERS = {b"n": NOTIFY_NEW, b"o": NOTIFY_OVERWRITTEN, b"c": NOTIFY_TYPE_CHANGED}
 _OTHER_LETTERS = {
     b"K": NOTIFY_KEYSPACE,
@@ -198,7 +198,7 @@ class KeyspaceEvents(Kind[int]):
         return flags
 
     def format(self, value: int) -> bytes:
-        # Redis leaves n, o and c out behind A, and so loses them in CONFIG REWRITE.
+        # Redis omits n, o and c after A, and so loses them in CONFIG REWRITE.
         letters = (
             [b"A"]
             if value & NOTIFY_ALL == NOTIFY_ALL
@@ -236,7 +236,7 @@ class OomScores(Kind[tuple[int, int, int]]):
 
 
 class Addresses(Kind[tuple[str, ...]]):
-    """Addresses to listen on: one after a dash may be unavailable; `*` and `::*` are all of IPv4 and IPv6."""
+    """Addresses to listen on. A leading dash marks one as optional; `*` and `::*` are all IPv4 and IPv6."""
 
     multi_arg = True
     MOST = 16
@@ -262,7 +262,7 @@ class Addresses(Kind[tuple[str, ...]]):
 
 
 class Networks(Kind[tuple[Network, ...]]):
-    """Networks in the notation 10.0.0.0/8 or fd00::/8; none is allowed."""
+    """Networks in the notation 10.0.0.0/8 or fd00::/8; the list may be empty."""
 
     multi_arg = True
 
@@ -285,7 +285,7 @@ class Networks(Kind[tuple[Network, ...]]):
 
 
 class PrimaryAddress(Kind[tuple[str, int] | None]):
-    """Host and port of the primary; None (`no one`) for none."""
+    """Host and port of the primary; None for `no one`."""
 
     multi_arg = True
 
@@ -344,7 +344,7 @@ class Percentiles(Kind[tuple[float, ...]]):
 
 
 class ShutdownFlags(Kind[frozenset[str]]):
-    """A set of the words of SHUTDOWN; empty (`default`) saves if there are save points."""
+    """A set of SHUTDOWN options; the empty set (`default`) saves if there are save points."""
 
     multi_arg = True
     WORDS = ("save", "nosave", "now", "force", "safe", "failover")
@@ -365,7 +365,7 @@ class ShutdownFlags(Kind[frozenset[str]]):
 
 
 class Directory(Kind[str]):
-    """An existing directory, held as an absolute path; a relative one is taken from the directory before."""
+    """An existing directory, held as an absolute path; a relative path starts from the previous value."""
 
     def parse(self, words: Sequence[bytes], old: str, /) -> str:
         path = os.path.normpath(os.path.join(old or os.getcwd(), os.fsdecode(words[0])))
@@ -386,7 +386,7 @@ class Directory(Kind[str]):
 
 
 class BackupTime(Kind[tuple[int, ...]]):
-    """Unix time and seconds; nothing for none. No file has it: nodes.conf keeps it."""
+    """A Unix time and a number of seconds, or empty. Kept in nodes.conf, never in the configuration file."""
 
     multi_arg = True
 

@@ -1,8 +1,8 @@
-"""Every directive, declared once: defaults and bounds as in Redis 7.2, the later ones as in Valkey 8.0.
+"""Every directive, declared once: defaults and bounds as in Redis 7.2, and for newer ones as in Valkey 8.0.
 
-`python -m node.config` prints this table as documentation. A directive that means nothing to this server says
-why in `ignored`, and most of these stand in `node.config.without_effect`. One whose service is still to come
-says in `later` what does not happen yet. Every other one has to be heeded by some service.
+`python -m node.config` prints this table as documentation. A directive without effect here says why in
+`ignored`; most of those are in `node.config.without_effect`. A directive whose feature is not implemented yet
+says in `later` what is missing. Every other directive must be honoured by some service.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from node.config.special import (
 MB = 1 << 20
 BUS_PORT_OFFSET = 10_000
 
-# What does not happen yet.
+# Reasons for `later`.
 _NOT_IN_PYTHON = "Python's ssl module leaves it to OpenSSL"
 
 # --- Network ------------------------------------------------------------------------------------------------

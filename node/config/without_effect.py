@@ -1,9 +1,9 @@
-"""Directives of Redis and Valkey that mean nothing to this server, each with the reason in `ignored`.
+"""Directives of Redis and Valkey that have no effect on this server, each with the reason in `ignored`.
 
-They are accepted and shown, so that a configuration file of theirs starts a node. Where somebody who sets one
-would rely on it, to keep clients out or keys in, every value but the default is refused (`only`).
+They are accepted and shown, so that a node starts with a Redis or Valkey configuration file. If a user would
+rely on a directive, say to keep clients out or to keep keys, only its default is accepted (`only`).
 
-Those that are told all the same (`hz`) stand in `node.config.table`.
+Ignored directives whose value is still reported (`hz`) are in `node.config.table`.
 """
 
 from __future__ import annotations
