@@ -1,14 +1,13 @@
 """A database: keys and values by hash slot, and deadlines.
 
 Partitioning by slot makes counting, listing, scanning, sampling, migrating and snapshotting a slot cheap. A
-partition is made when its slot gets its first key: a table of records (`node.compiled.table`), which the
-engine reads and changes, and which shows Python code its values: strings as `bytes`, or as `int` when they
-are an integer in canonical form, all else as objects of the engine. A key whose deadline has passed is as
-good as gone for every method here: on a primary it is removed at once and reported, on a replica (whose
-primary decides) it only is not seen.
+partition is created when its slot gets its first key. It is a table of records (`node.compiled.table`) that
+the engine reads and changes. Python code sees its strings as `bytes`, or as `int` if they are an integer in
+canonical form, and all other values as engine objects. Every method here treats an expired key as gone: a
+primary removes it at once and records that, while a replica only hides it, because its primary decides.
 
-Fields of hashes have deadlines too, which are the hash's own affair. `field_deadlines` says of each such key
-when to look: not after the first of its fields is due, a little before perhaps where that field has gone.
+Hash fields have deadlines too, which the hash manages itself. `field_deadlines` holds the time to check each
+such key. That time is never after its first field is due, but may be earlier if that field has been removed.
 """
 
 from __future__ import annotations
@@ -37,8 +36,8 @@ Value = Any
 Partition = Table
 
 PARTITION_KEYS = 1024
-"""A slot with more keys is a big one: of a hash tag, or of a keyspace of many millions. Random keys are drawn
-by trying places, of which each slot that is not big has as many as the longest.
+"""A slot with more keys than this is big, because of a hash tag or a keyspace of many millions. Random keys
+are drawn by probing positions; every slot that is not big gets as many positions as the longest of them.
 """
 
 _LONGEST_FIRST = 1
@@ -46,30 +45,30 @@ _RANDOM_TRIES = 100
 
 
 def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ...]) -> int:
-    """How many keys of some slots there are in all of these databases."""
+    """The number of keys in these slots, summed over the databases."""
     return sum(sum(map(database.slot_count, slots)) for database in databases if database.count)
 
 
 class Policy:
-    """What role and settings let databases do, and notes of the use of keys; one object shared by all
-    databases of a node.
+    """Expiry behaviour by role and settings, and the clock for key usage; shared by all of a node's
+    databases.
     """
 
     __slots__ = ("active_expiry", "expires", "imports", "obeys", "uses")
 
     def __init__(self) -> None:
-        self.expires = True  # False on replicas: keys whose time is over are hidden, not removed
+        self.expires = True  # False on replicas: expired keys are hidden, not removed
         self.active_expiry = True  # False after DEBUG SET-ACTIVE-EXPIRE 0: keys expire when they are touched
-        self.obeys = False  # True while a command of the primary runs: no key's time is over then
+        self.obeys = False  # True while a command from the primary runs: no key counts as expired then
         self.imports = False  # another server decides when keys expire: see node.server.importing
         self.uses = UseClock(random.Random())
 
 
 class Database(Keyspace):
-    """One numbered database. `slots[n]` is the partition of slot n, None while it never had a key.
+    """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
 
-    `_big_slots` are those that have got more than `PARTITION_KEYS` keys, and no other has more than
-    `longest`: `random_key` needs both, and putting keys keeps them at no cost.
+    `_big_slots` are the slots that have grown beyond `PARTITION_KEYS` keys; no other slot has more than
+    `longest`. `random_key` needs both, and inserts maintain them at no cost.
     """
 
     __slots__ = ("_big_slots", "_changes", "_policy", "expired_fields_total", "expired_total")
@@ -79,7 +78,7 @@ class Database(Keyspace):
         self.slots = Slots()
         self.deadlines = KeyDeadlines(self.slots)
         self.field_deadlines = Deadlines()
-        self.limits = DEFAULT  # up to where collections are compact; kept up to date by node.app
+        self.limits = DEFAULT  # compact-encoding thresholds; kept up to date by node.app
         self.count = 0
         self.hits = 0
         self.misses = 0
@@ -119,16 +118,16 @@ class Database(Keyspace):
         return at_ms
 
     def is_over(self, deadline_ms: int, now_ms: int) -> bool:
-        """Whether a key that gets this deadline now is to be removed instead; never so on a replica."""
+        """Whether setting this deadline now should remove the key instead; never true on a replica."""
         return deadline_ms <= now_ms and self._policy.expires and not self._policy.imports
 
     def expire_found(self, key: bytes, slot: int) -> bool:
-        """Called for a key whose time is over; whether it is gone or hidden now."""
+        """Called for an expired key; returns whether the key is now removed or hidden."""
         if self._policy.obeys:
             return False
         if self._policy.expires:
             if not self.free(key, slot, EXPIRED):
-                return True  # its slot has been lifted out
+                return True  # its slot has been detached by `lift_slot`
             self.expired_total += 1
             self._changes.key_expired(self.index, key)
         return True
@@ -136,7 +135,7 @@ class Database(Keyspace):
     # Writing
 
     def partition(self, slot: int) -> Partition:
-        """That of a slot, which may be without keys."""
+        """The slot's partition, created if needed; it may be empty."""
         partition = self.slots[slot]
         if partition is None:
             partition = self.slots[slot] = Table()
@@ -165,7 +164,7 @@ class Database(Keyspace):
             self._watch_fields(key, value)
 
     def adopt_strings(self, keys: list[bytes], values: list[bytes | int]) -> int:
-        """Stores values without deadlines under keys that are not there; returns how many of them were."""
+        """Stores values without deadlines under keys that should be new; returns how many already existed."""
         slots, deadlines = self.slots, self.deadlines
         longest = self.longest
         there = 0
@@ -189,7 +188,7 @@ class Database(Keyspace):
         return there
 
     def outgrown(self, slot: int) -> None:
-        """Called when a slot has got one key more than `longest`."""
+        """Called when a slot has grown to one key more than `longest`."""
         if slot in self._big_slots:
             return
         if self.longest < PARTITION_KEYS:
@@ -209,7 +208,7 @@ class Database(Keyspace):
         return value
 
     def free(self, key: bytes, slot: int, reason: int) -> bool:
-        """The same for a value that nobody wants: see node.engine.disposal. False when there was none."""
+        """Like `remove`, but frees the value: see node.engine.disposal. False if the key was missing."""
         partition = self.slots[slot]
         was_timed = key in self.deadlines
         if partition is None or not partition.free(key, reason):
@@ -218,7 +217,7 @@ class Database(Keyspace):
         return True
 
     def forget_removed(self, key: bytes, was_timed: bool) -> None:
-        """To be called for each key that was taken out of its partition directly."""
+        """Call for each key that was removed directly from its partition."""
         self.count -= 1
         if was_timed:
             self.deadlines.forget_one(key_slot(key))
@@ -226,7 +225,7 @@ class Database(Keyspace):
             self.field_deadlines.discard(key)
 
     def trim(self, slot: int) -> None:
-        """Lets go of a slot's table when it has no keys left."""
+        """Releases a slot's table if it has no keys left."""
         if not self.slots[slot]:
             self.slots[slot] = None
             self._big_slots.discard(slot)
@@ -235,15 +234,15 @@ class Database(Keyspace):
         """The key must exist."""
         self.deadlines.set(key, deadline_ms)
 
-    # Notes of use
+    # Key usage, for LRU and LFU
 
     def note_of(self, key: bytes, slot: int) -> int:
-        """What is noted of a key's use (`node.compiled.use_clock`), 0 for nothing."""
+        """The key's usage note (`node.compiled.use_clock`); 0 if it has none."""
         partition = self.slots[slot]
         return 0 if partition is None else partition.note_of(key)
 
     def set_note(self, key: bytes, slot: int, note: int) -> None:
-        """Nothing happens when the key is not there."""
+        """Does nothing if the key is missing."""
         partition = self.slots[slot]
         if partition is not None:
             partition.set_note(key, note)
@@ -251,18 +250,18 @@ class Database(Keyspace):
     # Deadlines of fields
 
     def fields_ms(self, now_ms: int) -> int:
-        """The time by which a replica hides fields from its clients; 0, which hides none, while the primary's
-        commands run.
+        """The time by which a replica hides expired fields from its clients. It is 0, which hides none, while
+        the primary's commands run.
         """
         return 0 if self._policy.obeys else now_ms
 
     def expire_fields(
         self, key: bytes, slot: int, now_ms: int, limit: int, named: Iterable[bytes] = ()
     ) -> bool:
-        """Removes fields of a hash whose time is over: those among `named` and up to `limit` others; the key
-        goes with the last one. Returns whether there were any.
+        """Removes expired fields of a hash: those in `named` and up to `limit` others. The key is removed
+        with its last field. Returns whether any field had expired.
 
-        Called for keys of which `field_deadlines` says so. Nothing is removed on a replica.
+        Called for keys that are due in `field_deadlines`. Nothing is removed on a replica.
         """
         if not self._policy.expires or self._policy.obeys:
             return False
@@ -298,7 +297,7 @@ class Database(Keyspace):
         return partitions
 
     def lift_slot(self, slot: int) -> Partition | None:
-        """Takes a slot's keys out at once, out of sight."""
+        """Detaches a slot's partition, hiding all its keys at once, and returns it."""
         partition = self.slots[slot]
         if not partition:
             return None
@@ -312,7 +311,7 @@ class Database(Keyspace):
         return partition
 
     def absorb(self, other: Database) -> None:
-        """Moves all of another database in here, whose slots are empty here: at once, however many keys."""
+        """Moves in all keys of `other`, whose slots must be empty here. Fast, however many keys there are."""
         slots = self.slots
         for slot, partition in other.slots.filled():
             assert not slots[slot], "the slot has keys here"
@@ -327,7 +326,7 @@ class Database(Keyspace):
         other.count = 0
 
     def swap_contents(self, other: Database) -> None:
-        """SWAPDB: the two keep their numbers and counters and exchange all else."""
+        """SWAPDB: the two keep their numbers and counters and exchange everything else."""
         self.slots, other.slots = other.slots, self.slots
         self.deadlines, other.deadlines = other.deadlines, self.deadlines
         self.field_deadlines, other.field_deadlines = other.field_deadlines, self.field_deadlines
@@ -335,7 +334,7 @@ class Database(Keyspace):
         self.longest, other.longest = other.longest, self.longest
         self._big_slots, other._big_slots = other._big_slots, self._big_slots
 
-    # Walking
+    # Iteration
 
     def slot_count(self, slot: int) -> int:
         partition = self.slots[slot]
@@ -346,15 +345,15 @@ class Database(Keyspace):
         return list(islice(self.slots[slot] or (), limit))
 
     def partitions(self) -> Iterator[Partition]:
-        """Those with keys, by slot."""
+        """The non-empty partitions, in slot order."""
         return (partition for _, partition in self.slots.filled()) if self.count else iter(())
 
     def keys(self) -> Iterator[bytes]:
-        """Every key, those whose time is over too. The database must not change meanwhile."""
+        """Every key, including expired ones. The database must not change during iteration."""
         return chain.from_iterable(self.partitions())
 
     def random_key(self, rng: random.Random) -> bytes | None:
-        """A key chosen evenly among all, None when there is none."""
+        """A key chosen uniformly at random; None if the database is empty."""
         if not self.count:
             return None
         target = int(rng.random() * self.count)
@@ -373,14 +372,14 @@ class Database(Keyspace):
 
     @property
     def is_sparse(self) -> bool:
-        """Whether slots are so empty that to look for a random key is to look at many of them."""
+        """Whether slots are so empty that finding a random key would probe many of them."""
         return self.count * _RANDOM_TRIES < SLOT_COUNT * self.longest
 
     def random_keys(self, rng: random.Random, count: int) -> list[bytes]:
-        """`count` keys or a few more, perhaps some twice: each as likely, in little more time than one.
+        """`count` or slightly more random keys, uniformly chosen, perhaps repeated; barely slower than one.
 
-        Those of one slot come together, at even steps: hashes put keys of all ages into each slot, and steps
-        spread over them. A slot is taken as often as its keys make up for. Only for one that is not sparse.
+        Several keys are taken from one slot, at even steps: hashing puts keys of all ages into each slot, and
+        the steps spread over them. A slot is picked in proportion to its keys. Not for a sparse database.
         """
         slots, longest = self.slots, self.longest
         keys: list[bytes] = []
@@ -400,10 +399,10 @@ class Database(Keyspace):
         return [key for _ in range(count) if (key := self.random_key(rng)) is not None]
 
     def _random_key_in_small(self, rng: random.Random, target: int) -> bytes:
-        """A key of the slots that are not big; `target` is a random number below how many they have.
+        """A random key from the slots that are not big; `target` is a random number below their key count.
 
-        A slot and a place in it are tried, each place with the same chance and as many to each slot as the
-        longest has. With few keys that is hopeless, but then counting up to the target is quick.
+        Probes a random slot and position. Every slot has `longest` positions, all equally likely. With few
+        keys probing is hopeless, but then counting up to `target` is quick.
         """
         slots, longest = self.slots, self.longest
         for _ in range(0 if self.is_sparse else _RANDOM_TRIES):
@@ -421,7 +420,7 @@ class Database(Keyspace):
         raise AssertionError("count says more keys than the slots hold")
 
     def expire_due(self, now_ms: int, limit: int) -> int:
-        """Removes up to `limit` keys whose time is over; returns how many."""
+        """Removes up to `limit` expired keys; returns how many."""
         removed = 0
         while removed < limit and (key := self.deadlines.first_due(now_ms)) is not None:
             self.expire_found(key, key_slot(key))
@@ -429,7 +428,7 @@ class Database(Keyspace):
         return removed
 
     def expire_due_fields(self, now_ms: int, limit: int) -> int:
-        """Removes fields whose time is over, up to `limit` of up to `limit` hashes; returns of how many."""
+        """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count."""
         visited = 0
         for key in self.field_deadlines.due(now_ms):
             self.expire_fields(key, key_slot(key), now_ms, limit)

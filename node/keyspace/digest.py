@@ -1,6 +1,7 @@
-"""The digest of a data set: what DEBUG DIGEST tells, by which two servers are seen to hold the same.
+"""The digest of a data set, as returned by DEBUG DIGEST. It shows whether two servers hold the same data.
 
-Keys have no order and are xored in, each with its value and whether it expires; databases have one.
+Keys are xored in, each with its value and whether it expires, so their order is irrelevant. The order of
+databases does matter.
 
 Source: debug.c of Redis 7.0.
 """
@@ -14,7 +15,7 @@ from node.values.digest import ABSENT, mixed, value_digest, xored
 
 
 def dataset_digest(databases: Iterable[Database]) -> bytes:
-    """Twenty bytes, zeros when there is no key. Keys whose time is over count while they are there."""
+    """Twenty bytes, all zero if there are no keys. Expired keys count until they are removed."""
     digest = ABSENT
     for database in databases:
         if not database.count:

@@ -1,6 +1,6 @@
-"""Keys that nobody needs any more: those of databases that were emptied with ASYNC, or replaced by others.
+"""Lazy freeing of the keys of databases that were flushed with ASYNC or replaced.
 
-They are freed in the cron's slices of time, slot by slot, as are large values: `node.engine.disposal`.
+Like large values, they are freed in the cron's time slices, slot by slot: see `node.engine.disposal`.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from node.engine import disposal as engine
 
 
 class Disposal:
-    """Partitions are only let go of: whoever else holds one keeps it whole."""
+    """Only drops references to partitions, so a partition that is still held elsewhere stays intact."""
 
     def __init__(self) -> None:
         self._partitions: list[Sized] = []
-        self._keys = 0  # in them
-        self._keys_going = 0  # of the one whose values are being freed
+        self._keys = 0  # in those partitions
+        self._keys_going = 0  # in the partition that is being freed
         self._keys_freed = 0
 
     @property
@@ -27,7 +27,7 @@ class Disposal:
 
     @property
     def freed(self) -> int:
-        """How many were freed so, since the last `reset_freed`."""
+        """How many values were freed lazily since the last `reset_freed`."""
         return self._keys_freed + engine.freed()
 
     @property
@@ -36,12 +36,12 @@ class Disposal:
         return not self._keys and engine.is_idle()
 
     def reset_freed(self) -> None:
-        """Counts anew."""
+        """Resets `freed` to zero."""
         self._keys_freed = 0
         engine.reset_freed()
 
     def take(self, partitions: Iterable[Sized | None]) -> None:
-        """Takes the partitions of a database, which must have forgotten them."""
+        """Takes over partitions that their database has already dropped."""
         for partition in filter(None, partitions):
             self._partitions.append(partition)
             self._keys += len(partition)

@@ -1,23 +1,23 @@
-"""Which key goes when memory is full.
+"""Chooses which key to evict when memory is full.
 
-The eight values of maxmemory-policy are a choice of keys (all, or those with a deadline) and an order: the
-longest unused (lru), the least often used (lfu), the one that ends next (ttl), or any (random).
+Each of the eight values of maxmemory-policy is a set of keys (all, or those with a deadline) and an order:
+least recently used (lru), least frequently used (lfu), nearest deadline (ttl), or random.
 
-An exact order by use would have to be kept up by every access, so it is approximated as in Redis: a few keys
-are drawn at random and the best of them go into a pool of sixteen, ordered; the best of the pool is evicted,
-and what is left of it competes with the next draw. The pool is what makes five keys a draw come close to the
-true order: over a few evictions it has seen dozens. Keys in it may be gone or used since; the first is looked
-at, the second is not (a draw is seldom old).
+An exact order by use would have to be updated on every access, so it is approximated as in Redis. A few keys
+are sampled at random, and the best of them enter an ordered pool of sixteen. The pool's best key is evicted,
+and the rest compete with the next sample. Thanks to the pool, five keys per sample come close to the true
+order: over a few evictions it has seen dozens. A pooled key may have been removed or used since it was
+sampled. We check for removal but not for use, since samples are seldom old.
 
-The order by deadline could be exact, since deadlines are filed by time. It is not, as a new key with the
-nearest deadline would go with the next write: drawing gives it time to be used.
+The ttl order could be exact, since deadlines are indexed by time. We sample anyway, because otherwise a new
+key with the nearest deadline would be evicted by the next write; sampling gives it time to be used.
 
-Keys are drawn from random slots, since each slot's table is small; where only keys with a deadline may go,
-until enough of them have one. When too few have, or when most slots are empty, a batch is taken with one pass
-over all, at even steps from a random place, and used up key by key.
+Keys are sampled from random slots, since each slot's table is small. Under a volatile policy, sampling goes
+on until enough keys have a deadline. If too few keys have one, or most slots are empty, a single pass over
+all candidates collects a batch, at even steps from a random offset. The batch is then used up key by key.
 
-Where drawing among all keys finds some that may go, `node.compiled.victims` ranks and removes them without a
-Python object for a key (`remove_records`); all other cases are handled here, key by key (`next`).
+If sampling among all keys finds candidates, `node.compiled.victims` ranks and removes them without creating a
+Python object per key (`remove_records`). All other cases are handled here, key by key (`next`).
 
 Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 """
@@ -38,11 +38,11 @@ from node.keyspace.database import Database
 POOL_KEYS = 16
 BATCH_KEYS = 1024
 _DENSE = 16
-"""While one key in so many has a deadline, drawing among all is cheaper than a pass over the deadlines."""
+"""If one key in this many has a deadline, sampling all keys is cheaper than a pass over the deadlines."""
 _TRIES = 10
 
 Rank = Callable[[Database, bytes], int]
-"""How much a key deserves to go."""
+"""How good a candidate for eviction a key is; higher goes first."""
 
 Victim = tuple[Database, bytes]
 
@@ -55,7 +55,7 @@ class Choice(NamedTuple):
 
 
 def choice_of(policy: str) -> Choice | None:
-    """Of a value of maxmemory-policy; None for noeviction."""
+    """Parses a value of maxmemory-policy; None for noeviction."""
     if policy == "noeviction":
         return None
     keys, order = policy.split("-")
@@ -63,7 +63,7 @@ def choice_of(policy: str) -> Choice | None:
 
 
 class Victims:
-    """Finds keys to evict among the databases of a node. `uses` reads the notes of use in records."""
+    """Finds keys to evict among the databases of a node. `uses` reads the usage notes in key records."""
 
     def __init__(self, databases: list[Database], rng: random.Random, uses: UseClock) -> None:
         self._databases = databases
@@ -75,7 +75,7 @@ class Victims:
         self._turn = 0
 
     def forget(self) -> None:
-        """After a change of the policy: ranks of one mean nothing to another."""
+        """Call after a policy change: ranks under one policy are meaningless under another."""
         self._pool.clear()
         self._batches.clear()
         self._records_choice = None
@@ -83,8 +83,8 @@ class Victims:
     def remove_records(
         self, choice: Choice, samples: int, now_ms: int, wanted_bytes: int, most: int
     ) -> tuple[list[Victim], int]:
-        """Removes up to `most` keys, until so much memory is free, and returns what that was; none where only
-        `next` finds any.
+        """Removes up to `most` keys, until `wanted_bytes` are free. Returns the keys and the bytes freed; no
+        keys in the cases that only `next` handles.
         """
         drawn, others = [], []
         for database in self._databases:
@@ -145,17 +145,17 @@ class Victims:
         return None
 
     def _offer(self, rank: int, index: int, key: bytes) -> None:
-        """Takes a key in that deserves it more than the last of a full pool."""
+        """Adds a key to the pool; if the pool is full, the key must outrank its worst entry."""
         pool, entry = self._pool, (rank, index, key)
         if entry not in pool:
             if len(pool) == POOL_KEYS:
                 del pool[0]
             insort(pool, entry)
 
-    # Drawing
+    # Sampling
 
     def _draw(self, database: Database, volatile: bool, count: int) -> list[bytes]:
-        """About `count` random keys that exist, some perhaps twice; none only when there are none."""
+        """About `count` random existing keys, perhaps repeated; empty only if there are no candidates."""
         deadlines = database.deadlines
         if not (deadlines if volatile else database.count):
             return []
@@ -189,12 +189,12 @@ class Victims:
 
 
 def _is_dense(database: Database) -> bool:
-    """Whether so many keys have a deadline that they are found among all."""
+    """Whether enough keys have a deadline that sampling among all keys finds them."""
     return len(database.deadlines) * _DENSE >= database.count
 
 
 def _nearness(database: Database, key: bytes) -> int:
-    """The rank by volatile-ttl: the sooner a key ends, the higher."""
+    """The rank under volatile-ttl: the sooner a key expires, the higher."""
     at_ms: int = database.deadlines.get(key)
     return -at_ms
 

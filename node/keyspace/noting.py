@@ -1,8 +1,8 @@
-"""Databases that also note what keyspace notifications alone want to know: reads of keys that are not there,
-and keys that come to be.
+"""A database variant that also records the events that only keyspace notifications need: key misses and new
+keys.
 
-A database becomes one of these while somebody wants it (`note`), and an ordinary one again after: whoever
-does not use such notifications pays nothing for them, not even a question for each key.
+A database is switched to this class while those notifications are on (`note`), and back afterwards. So a
+server that does not use them pays nothing, not even a check per key.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from node.keyspace.database import Database, Value
 
 
 class NotingDatabase(Database):
-    """Adds nothing to what a database holds, so that either can become the other. What is wanted stands in
-    the server's `Changes`.
+    """Adds no attributes, so that an instance can switch between the two classes. The server's `Changes` says
+    which events are wanted.
     """
 
     __slots__ = ()
@@ -35,5 +35,5 @@ class NotingDatabase(Database):
 
 
 def note(database: Database, wanted: bool) -> None:
-    """Makes a database one that notes, or an ordinary one."""
+    """Switches a database to `NotingDatabase`, or back to `Database`."""
     database.__class__ = NotingDatabase if wanted else Database

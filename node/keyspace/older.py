@@ -1,12 +1,13 @@
-"""Commands on streams for a server that knows no more than Redis 7 or Valkey 9: a replica, the target of a
-slot migration, or the reader of an append-only file.
+"""Translates stream commands for a server no newer than Redis 7 or Valkey 9: a replica, the target of a slot
+migration, or the reader of an append-only file.
 
-Such a server refuses XADD with IDMP, and would lack the entry. So it is told of the entry alone, and not of
-what the producer called it. An entry that is given back (XNACK) becomes that of a consumer without a name, so
-that others can claim it at once. A snapshot for it says the same of what came before, and so does the
-payload of a RESTORE: see node/engine/streams/saving.pyx.
+Such a server refuses XADD with IDMP and would miss the entry. So it is sent only the entry, without the
+producer's ID for it. An entry released with XNACK is assigned to a consumer with an empty name, so that other
+consumers can claim it at once. Snapshots for such a server and RESTORE payloads translate existing data in
+the same way: see node/engine/streams/saving.pyx.
 
-All replicas of a primary get one stream and pass it on, so one older replica decides for all.
+All replicas of a primary get the same replication stream and pass it on, so one older replica decides for
+all.
 """
 
 from __future__ import annotations
@@ -19,13 +20,13 @@ from node.rdb.primitives import FieldExpiry
 from node.rdb.value import dump_payload, load_payload
 from node.resp.encode import command
 
-_NEW_TYPES = (b"\x1a", b"\x1b")  # what the payload of such a stream begins with
+_NEW_TYPES = (b"\x1a", b"\x1b")  # the first byte of a stream payload in a newer format
 _NEW = re.compile(rb"\n(?:(?i:xnack|xcfgset|xidmprecord|idmp)\r|[\x1a\x1b])")
-_NO_OTHER = b"%d" % (2**63 - 1)  # times that an entry was delivered for which there shall be no other
+_NO_OTHER = b"%d" % (2**63 - 1)  # the delivery count of an entry that must not be delivered again
 
 
 def known_to_older(argv: list[bytes]) -> list[bytes] | None:
-    """The same command as older servers know it; None when there is nothing to tell them."""
+    """The command in a form that older servers know; None if nothing needs to be sent to them."""
     name = argv[0].upper()
     if name == b"XADD" and argv[2] == b"IDMP":  # as the engine propagates it, with the producer and its ID
         return [*argv[:2], *argv[5:]]
@@ -37,7 +38,7 @@ def known_to_older(argv: list[bytes]) -> list[bytes] | None:
 
 
 def encoded_for_older(data: bytes) -> bytes:
-    """The same for commands in a row, encoded."""
+    """Like `known_to_older`, for a sequence of encoded commands."""
     if _NEW.search(data) is None:
         return data
     reader = hiredis.Reader()
@@ -51,7 +52,7 @@ def encoded_for_older(data: bytes) -> bytes:
 
 
 def _claimed(argv: list[bytes]) -> list[bytes]:
-    """XNACK key group mode IDS count id … [RETRYCOUNT n] [FORCE], its options in any order, as an XCLAIM."""
+    """Converts XNACK key group mode IDS count id … [RETRYCOUNT n] [FORCE] (in any order) to an XCLAIM."""
     ids: list[bytes] = []
     options = [b"TIME", b"0", b"JUSTID"]
     if argv[3].upper() == b"FATAL":

@@ -1,7 +1,7 @@
-"""What keys take in memory: records are counted, big collections estimated.
+"""The memory used by keys: records are counted exactly, big collections are estimated.
 
-Of a big collection a few elements are looked at and stand for all. What the allocators round up to, and what
-several keys share, is not seen.
+A big collection's size is extrapolated from a few sampled elements. Allocator rounding and memory shared
+between keys are not accounted for.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from node.keyspace.database import Database, Value
 
 
 def value_bytes(value: Value, samples: int = 5) -> int:
-    """A value; of collections `samples` elements are measured, all with 0."""
+    """The size of a value. For a collection, `samples` elements are measured (0: all)."""
     if isinstance(value, bytes | int):
         return sys.getsizeof(value)
     size: int = value.memory_bytes(samples)
@@ -23,7 +23,7 @@ def value_bytes(value: Value, samples: int = 5) -> int:
 
 
 def freed_bytes(database: Database, key: bytes, samples: int = 5) -> int:
-    """What is free as soon as a key, which must be there, is removed."""
+    """The bytes freed as soon as the key is removed. The key must exist."""
     partition = _partition(database, key)
     return partition.record_bytes(key) + partition.value_bytes(key, samples)
 
@@ -35,11 +35,11 @@ def _partition(database: Database, key: bytes) -> Table:
 
 
 def table_bytes(database: Database) -> int:
-    """The tables of all keys, without keys and values."""
+    """The size of the key tables, excluding keys and values."""
     return sys.getsizeof(database.slots) + tables_bytes(database.slots)
 
 
 def deadlines_bytes(database: Database) -> int:
-    """What is kept of deadlines."""
+    """The size of the deadline index."""
     size: int = database.deadlines.memory_bytes()
     return size

@@ -1,9 +1,9 @@
-"""maxmemory-clients: when what clients make the server keep for them is too much, the greediest are closed.
+"""maxmemory-clients: when clients together use too much memory, those that use most are disconnected.
 
-Counted are the replies a client has not read, requests not run yet, and the queue of its transaction. While
-there is a limit all are added up ten times a second (Redis does it with each command); within that time a
-single client is bound by `client-output-buffer-limit` and `client-query-buffer-limit`. Replicas and the
-primary are not counted, since they have limits of their own; clients with NO-EVICT are not closed.
+A client's memory is its unread replies, its pending requests and its transaction queue. While a limit is set,
+all clients are summed ten times a second (Redis does so on each command). In between, a single client is
+bounded by `client-output-buffer-limit` and `client-query-buffer-limit`. Replicas and the primary are not
+counted, since they have limits of their own. Clients with NO-EVICT are not disconnected.
 
 Source: https://redis.io/docs/reference/clients/, "Client Eviction".
 """
@@ -31,7 +31,7 @@ class ClientEviction:
         self._sessions = sessions
 
     def _limit_bytes(self) -> int:
-        """0 is no limit; a percentage is of maxmemory, and of nothing when that is not set."""
+        """0 means no limit. A percentage refers to maxmemory, and gives no limit if that is not set."""
         limit = self._config[MAXMEMORY_CLIENTS]
         return limit if limit >= 0 else self._config[MAXMEMORY] * -limit // 100
 
@@ -59,7 +59,7 @@ def _counts(session: Session) -> bool:
 
 
 def kept_bytes(session: Session) -> int:
-    """What is kept for a client."""
+    """The bytes buffered for a client."""
     queue = session.queue
     transport = session.transport
     queued_bytes = 0 if queue is None else queue.size_bytes

@@ -1,28 +1,25 @@
-"""maxmemory: keys are evicted, or writes refused, while more memory is used than may be.
+"""maxmemory: while memory use is above the limit, keys are evicted or writes are refused.
 
-When to look. Redis compares before each command, since its allocator's figure costs nothing; ours does not
-(`node.observe.memory`). So we look once a turn of the reactor at most, spend at most `SHARE` of the time on
-it, and not at all while the process' private pages are below the limit. Between two looks we go by an
-estimate: what was used, and what clients have sent since, times how much memory a byte received has lately
-become.
+When to measure. Redis checks before each command, since its allocator's figure is free to read; ours is not
+(`node.observe.memory`). So we measure at most once per reactor turn, spend at most `SHARE` of the time on it,
+and skip it while the process's private pages are below the limit. Between measurements we estimate: the last
+figure, plus the bytes received since times the recent memory growth per byte received.
 
-How long to evict. In Redis each command may wait for `maxmemory-eviction-tenacity`'s 0.5 ms of eviction. A
-turn serves many commands, so it may take as much for each of them, up to `TURN_S`; what is left goes on in
-the turns to come and between them, so a limit that was lowered stalls nobody. That alone would not hold
-writers who fill memory faster than a slice empties it: whatever the last turn has added is made up for at
-once, within `GROWTH_S`. These are times of the processor, so
-that a busy machine evicts as much as an idle one.
+How long to evict. In Redis each command may wait for 0.5 ms of eviction (`maxmemory-eviction-tenacity`). A
+turn serves many commands, so it may spend that much for each of them, up to `TURN_S`. The remaining work
+continues in and between later turns, so lowering the limit stalls no client. That alone would not keep up
+with writers that fill memory faster than a slice frees it. So the last turn's growth is evicted at once,
+within `GROWTH_S`. These are CPU times, so that a busy machine evicts as much as an idle one.
 
-What is freed is estimated key by key (`node.keyspace.sizes`), until the next look tells the truth. When the
-policy leaves nothing to evict, `Guard.MEMORY` is held: commands that may need memory take the full path,
-where `gate` refuses them. It looks again when something was changed in the meantime, since that may have been
-a DEL.
+Freed memory is estimated key by key (`node.keyspace.sizes`) until the next measurement. When the policy
+leaves nothing to evict, `Guard.MEMORY` is set: commands that may need memory take the full path, where `gate`
+refuses them. `gate` measures again if anything has changed in the meantime, since that may have been a DEL.
 
-Nothing is evicted on a replica that leaves it to its primary (replica-ignore-maxmemory), while data are
-loaded, and while the node is paused or gives slots away: then others rely on the data not changing.
+Nothing is evicted on a replica that leaves eviction to its primary (replica-ignore-maxmemory), during
+loading, or while the node is paused or handing slots over, because others then rely on the data not changing.
 
-An evicted key is told to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Buffers of
-replicas and of the AOF are not counted, or a burst of evictions, which fills them, would feed itself.
+An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica and
+AOF buffers are not counted: a burst of evictions fills them, and would otherwise cause more evictions.
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -67,10 +64,10 @@ _LEARN_BYTES = 4096
 
 
 class Eviction:
-    """One per node. `turns` are called before each turn, `apply_removed` as after expiry; `later` calls back
-    after some milliseconds; `is_allowed` tells whether keys may go now, `not_counted_bytes` what is left
-    out of account; `collect_scripts` frees garbage of Lua and says whether there was any. What Lua holds does
-    not count, but the allocator's share in it is known only when it is freed.
+    """One per node. The callbacks in `turns` run before each turn. `apply_removed` applies removals, as after
+    expiry. `later` calls back after some milliseconds. `is_allowed` says whether keys may be evicted now, and
+    `not_counted_bytes` how much memory to disregard. `collect_scripts` frees Lua garbage and says whether
+    there was any: Lua's memory does not count, but its allocator overhead is known only once it is freed.
     """
 
     def __init__(
@@ -109,7 +106,7 @@ class Eviction:
         self.is_allowed = is_allowed
         self.not_counted_bytes = not_counted_bytes
         self._collect_scripts = collect_scripts
-        self.exceeded_s = 0.0  # for how long the limit has been exceeded, all in all
+        self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = 0
         self._slice_s = _SLICE_S
@@ -132,7 +129,7 @@ class Eviction:
         self._forget_looks()
         if limit_bytes:
             self._turns.append(self.turn)
-            self._go_on_soon()  # nobody may ask for anything for long
+            self._go_on_soon()  # there may be no request for a long time
         else:
             self._settle(full=False)
 
@@ -143,7 +140,7 @@ class Eviction:
                 f"maxmemory, {limit_bytes} bytes, is less than what is used, {used_bytes}: keys will be "
                 "evicted, and writes refused when that does not help."
             )
-            self._settle(full=self._choice is None and self.is_allowed())  # the next request is one too many
+            self._settle(full=self._choice is None and self.is_allowed())  # refuse even the next request
 
     def _follow_policy(self) -> None:
         config = self._config
@@ -163,14 +160,14 @@ class Eviction:
         else:
             self._slice_s = float("inf")
 
-    # Looking
+    # Measuring
 
     def _forget_looks(self) -> None:
         self._looked_s = 0.0
-        self._over_bytes = -self._limit_bytes  # by the last look
+        self._over_bytes = -self._limit_bytes  # at the last measurement
         self._is_exact = False
         self._freed_bytes = 0  # since then, estimated
-        self._growth = 2.0  # bytes of memory that a byte received becomes
+        self._growth = 2.0  # bytes of memory growth per byte received
         self._received_then = self._received_last = self._stats.input_bytes
         self._commands_last = self._stats.commands_processed
         self._changes_then = 0
@@ -206,12 +203,12 @@ class Eviction:
         return now_s - self._looked_s >= max(wait_s, self._watch.cost_s / SHARE)
 
     def turn(self) -> None:
-        """Called before each turn while there is a limit, and while something is left to do."""
+        """Called before each turn while there is a limit, and between turns while work remains."""
         now_s = time.monotonic()
         if self._is_due(now_s):
             self._look(now_s)
         if self._expected_over() > 0 and not self._is_exact:
-            self._look(now_s, exactly=True)  # pages stay when keys go: going by them would evict all
+            self._look(now_s, exactly=True)  # pages outlive their keys: going by pages would evict everything
         if self._expected_over() > 0:
             self._relieve()
         else:
@@ -249,7 +246,7 @@ class Eviction:
         choice = self._choice
         if choice is None or not self._evict(choice):
             if not self._is_exact or self._over_bytes - self._freed_bytes <= 0:
-                self._look(time.monotonic())  # nobody is refused because of an estimate
+                self._look(time.monotonic())  # never refuse a command on an estimate
             self._settle(full=self._over_bytes > 0)
             return
         self._settle(full=False)
@@ -257,7 +254,7 @@ class Eviction:
             self._go_on_soon()
 
     def _evict(self, choice: Choice) -> bool:
-        """Evicts for as long as it may; False when there is nothing to evict and more is needed."""
+        """Evicts within its time budget; False if more is needed but nothing is left to evict."""
         over_bytes = self._expected_over()
         received = max(0, self._stats.input_bytes - self._received_last)
         commands = max(1, self._stats.commands_processed - self._commands_last)
@@ -279,7 +276,7 @@ class Eviction:
         return is_more
 
     def _evict_some(self, choice: Choice, samples: int, wanted_bytes: int) -> tuple[int, bool]:
-        """Evicts up to `_BATCH_KEYS`; returns what this frees, estimated, and False when none are left."""
+        """Evicts up to `_BATCH_KEYS` keys; returns the estimated bytes freed, and False if none are left."""
         told = None
         if not self.is_replica():
             told = b"UNLINK" if self._config[directives.LAZYFREE_LAZY_EVICTION] else b"DEL"
@@ -305,7 +302,7 @@ class Eviction:
         return freed, True
 
     def _tell(self, database: Database, key: bytes, told: bytes | None) -> None:
-        """`told` is the command that replicas get."""
+        """Records an eviction; `told` is the name of the command to propagate, if any."""
         self._changes.key_evicted(database.index, key, None if told is None else [told, key])
         self._stats.evicted_keys += 1
 
@@ -324,11 +321,11 @@ class Eviction:
         if self._limit_bytes:
             self.turn()
 
-    # Told
+    # The gate and INFO
 
     def gate(self, session: Session, command: Command, _argv: list[bytes]) -> bytes | None:
-        """Refuses what may need memory while there is none. All else may be queued in a transaction too, or a
-        full node could not be emptied by one; the queue's own size has a limit (client-query-buffer-limit).
+        """Refuses commands that may need memory while it is full. Other commands may still be queued in a
+        transaction, so that one can empty a full node; client-query-buffer-limit bounds the queue itself.
         """
         if Guard.MEMORY not in self._guards or session.from_primary or not command.flags & Flag.DENYOOM:
             return None
@@ -346,5 +343,5 @@ class Eviction:
         }
 
     def _exceeding_s(self) -> float:
-        """For how long there has been too much."""
+        """How long memory use has currently been above the limit."""
         return 0.0 if self._exceeded_since_s is None else time.monotonic() - self._exceeded_since_s

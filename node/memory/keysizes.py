@@ -1,9 +1,9 @@
-"""INFO keysizes: how many keys of each type have how many elements (strings: bytes), by powers of two.
+"""INFO keysizes: for each type, a histogram of element counts (for strings, bytes) by powers of two.
 
-Redis 8 counts whenever a key changes. Here nothing is counted until somebody asks: then all keys are looked
-at, for a slice of time in each turn, and whoever asked waits for the end of it. So a write costs nothing for
-it, and nobody else waits. A slot is counted at one moment, but the slots one after the other: of what changes
-meanwhile, some is counted as it was and some as it is.
+Redis 8 updates the counts whenever a key changes. We count only on request: all keys are scanned, for one
+time slice per turn, and the requesting client is blocked until the scan ends. So writes pay nothing and no
+other client waits. Each slot is counted at a single moment, but slots are counted one after another, so a
+key that changes during the scan may be counted in its old or its new state.
 
 Source: https://redis.io/commands/info/, "keysizes".
 """
@@ -31,16 +31,16 @@ _NAMES = {
     b"zset": "zsets_items",
     b"hash": "hashes_items",
 }
-"""In this order; of streams and arrays nothing is told."""
+"""In reporting order; streams and arrays are not reported."""
 
 _UNITS = ("", "K", "M", "G", "T")
 
 Sizes = Counter[tuple[bytes, int]]
-"""How many keys of a type have a size of so many bits."""
+"""The number of keys, by type and by the bit length of their size."""
 
 
 class _Asked:
-    """One who waits for a count that began after it asked."""
+    """A client waiting for a count that starts after its request."""
 
     __slots__ = ("reply", "session")
 
@@ -50,21 +50,21 @@ class _Asked:
 
 
 class KeySizes:
-    """Counts one time for all who asked while the count before was under way."""
+    """One count serves all the clients that asked while the previous count was in progress."""
 
     def __init__(self, databases: list[Database], clock: Clock, clients: Clients, timers: Timers) -> None:
         self._databases = databases
         self._clock = clock
         self._clients = clients
         self._timers = timers
-        self._sizes: dict[int, Sizes] | None = None  # by database, when all is counted
+        self._sizes: dict[int, Sizes] | None = None  # by database, once the count is complete
         self._counting: list[_Asked] = []
         self._next: list[_Asked] = []
         self._walk: Iterator[None] = iter(())
 
     def answer(self, session: Session, reply: Callable[[], bytes]) -> bytes | Block:
-        """What INFO returns whose reply tells `fields`: that, or a Block while there is more to count than
-        is done at once. Who cannot wait, in a transaction or a script, is told nothing then.
+        """The INFO reply, built by `reply` from `fields`; a Block if counting takes more than one slice. In
+        that case a client that cannot block, in a transaction or a script, gets an empty section.
         """
         asked = _Asked(session, reply)
         if not self._counting:
@@ -90,14 +90,14 @@ class KeySizes:
         return Block(POSTPONED, None, lambda: b"", forget, may_time_out=False)
 
     def _told(self, asked: _Asked) -> bytes:
-        """The reply, which finds what has been counted in `fields`."""
+        """Builds the reply, which reads the counts through `fields`, then discards the counts."""
         try:
             return asked.reply()
         finally:
             self._sizes = None
 
     def fields(self) -> Fields:
-        """Fields of INFO keysizes: none where nothing has been counted."""
+        """Fields of INFO keysizes; empty if nothing has been counted."""
         for index, sizes in (self._sizes or {}).items():
             for kind, name in _NAMES.items():
                 bits = sorted(bits for each, bits in sizes if each == kind)
@@ -112,7 +112,7 @@ class KeySizes:
         self._walk = self._count()
 
     def _goes_on(self) -> bool:
-        """Counts for a slice; False when all is counted."""
+        """Counts for one time slice; False once the count is complete."""
         end_s = time.monotonic() + _SLICE_S
         for _ in self._walk:
             if time.monotonic() > end_s:
@@ -138,7 +138,7 @@ class KeySizes:
             self._later()
 
     def _count(self) -> Iterator[None]:
-        """Stops after every few keys."""
+        """Yields after every few keys."""
         seen = 0
         for database in self._databases:
             if not database.count:
@@ -166,7 +166,7 @@ def _kind_and_bits(value: Value) -> tuple[bytes, int]:
 
 
 def _bound(bits: int) -> str:
-    """The smallest size of so many bits: 0, 1, 2, 4, … 1K, 2K, … 1M."""
+    """The smallest size with this bit length: 0, 1, 2, 4, … 1K, 2K, … 1M."""
     if bits <= 10:
         return str(1 << bits >> 1)
     units, rest = divmod(bits - 1, 10)
