@@ -1,6 +1,6 @@
-"""All that a module imports of Shoal: see docs/modules.md for how one is written.
+"""Everything that a module imports from Shoal: see docs/modules.md for how to write one.
 
-What stands here stays; other parts of the node may change with any version.
+These names are stable; other parts of the node may change with any version.
 """
 
 from __future__ import annotations

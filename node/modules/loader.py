@@ -1,9 +1,9 @@
-"""From a module's file to declarations that the table of commands can take, or to the reason why not.
+"""Runs a module's file and validates its declarations for the command table.
 
-The file is run as a Python module under a name of its own, so two files of one name do not meet, and a file
-that was changed is read again. What it declares with `@command` is taken from `node.registry.spec.DECLARED`,
-which stays what the node itself declares. Nothing is registered here: a module that raises, or declares what
-cannot be, has changed nothing.
+The file runs as a Python module under a unique name, so two files with the same name do not collide and a
+changed file is read again. Its `@command` declarations are moved out of `node.registry.spec.DECLARED`, which
+keeps only the node's own. Nothing is registered here, so a module that raises or declares something invalid
+changes nothing.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class ModuleError(Exception):
 
 
 class Source(NamedTuple):
-    """A file that was run. `settings` are those it has, with the values they have unless told otherwise."""
+    """A module file that has been run. `settings` are its settings, with their defaults unless overridden."""
 
     name: str
     version: int
@@ -49,7 +49,7 @@ class Source(NamedTuple):
 
 
 def read(path: Path) -> Source:
-    """Runs the file. Raises ModuleError; then it has left nothing behind."""
+    """Runs the file. Raises ModuleError, leaving nothing behind."""
     try:
         text = path.read_bytes()
     except OSError as failed:
@@ -71,7 +71,7 @@ def read(path: Path) -> Source:
 
 @contextmanager
 def others_code(what: str) -> Iterator[None]:
-    """Whatever a module's code raises, to exit included, is a ModuleError with the line it came from."""
+    """Turns anything that a module's code raises, even SystemExit, into a ModuleError with its line."""
     try:
         yield
     except ModuleError:
@@ -81,7 +81,7 @@ def others_code(what: str) -> Iterator[None]:
 
 
 def described(failed: BaseException) -> str:
-    """An exception in a line: its kind, its text, and the last line of the module it passed."""
+    """An exception on one line: its type, its text, and the last line of the module in its traceback."""
     text = f"{type(failed).__name__}: {failed}" if str(failed) else type(failed).__name__
     trace, line = failed.__traceback__, None
     while trace is not None:
@@ -107,7 +107,7 @@ def _source(python: ModuleType, path: Path, specs: Sequence[CommandSpec]) -> Sou
     return Source(name, version, specs, dict(settings), python)
 
 
-# What is declared
+# Validating declarations
 
 
 def check(specs: Sequence[CommandSpec], table: Table, categories: Sequence[str]) -> None:
@@ -179,7 +179,7 @@ def _check_signature(spec: CommandSpec) -> None:
 
 
 def hung_together(commands: Sequence[Command]) -> dict[bytes, Command]:
-    """By name, subcommands under their containers."""
+    """The commands by name, with subcommands attached to their containers."""
     by_name: dict[bytes, Command] = {}
     for command in commands:
         holder, _, sub = command.name.partition(b"|")

@@ -1,8 +1,8 @@
-"""The server's commands as a module's command calls them.
+"""Lets a module's command call the server's commands.
 
-All that one handler calls is a unit (`node.session.queue.Units`): others see all of it or nothing, and
-replicas and the AOF are told these commands, between MULTI and EXEC, in place of the module's own. So they
-need no such module, and what a clock or a random number decided is the same everywhere.
+All calls from one handler form a unit (`node.session.queue.Units`): other clients see all of it or nothing.
+These calls are propagated to replicas and the AOF between MULTI and EXEC, instead of the module's command. So
+replicas do not need the module, and results that depend on a clock or on chance are the same everywhere.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from node.session.queue import Units
 
 
 class MisuseError(Exception):
-    """A module does what it must not; the text says what."""
+    """A module used the API incorrectly; the message says how."""
 
 
 class Commands:
-    """Those that the handler of one declaration may call: `needs=Commands` gives it as first argument."""
+    """The commands that one handler may call; `needs=Commands` passes it as the handler's first argument."""
 
     def __init__(self, table: Table, units: Callable[[], Units], spec: CommandSpec) -> None:
         self._table = table
@@ -35,7 +35,7 @@ class Commands:
         self._may_write = bool(spec.flags & Flag.WRITE)
 
     def call(self, call: Call, *words: bytes) -> Any:
-        """Runs a command; its reply as a value: bytes, int, None, or a list of these.
+        """Runs a command and returns its reply as a value: bytes, int, None, or a list of these.
 
         Raises CommandError with the text of an error reply, and MisuseError.
         """
@@ -47,7 +47,7 @@ class Commands:
         return value
 
     def reply(self, call: Call, *words: bytes) -> bytes:
-        """The same, but the reply as it is in RESP2, be it an error. Raises MisuseError."""
+        """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
         if call.changes.log:
             raise MisuseError(f"{self._title} calls commands after it has changed a key by itself")
         argv = list(words)

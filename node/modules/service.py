@@ -1,13 +1,13 @@
-"""Modules: Python files that bring commands of their own.
+"""Modules: Python files that add their own commands.
 
-A module is trusted: it runs in the node's process and may do whatever the node may. What it is protected
-from is itself. It is run and looked at as a whole before anything of it is registered
-(`node.modules.loader`), so that one which raises, or declares a command there is already, changes nothing.
-And what a handler raises, or returns that is not a reply, ends that command and not the node.
+A module is trusted: it runs in the node's process and may do whatever the node may. The safeguards are only
+against its mistakes. The whole module is run and validated before any of it is registered
+(`node.modules.loader`), so a module that raises or redeclares an existing command changes nothing. If a
+handler raises or returns something that is not a reply, that command fails and the node carries on.
 
-Its commands are as good as any: they are in COMMAND, under the rules of users, in the slots of a cluster, in
-scripts and transactions, on the fast path. A module goes when nobody waits in one of its commands; an open
-transaction that holds one is broken.
+Module commands work like any others: in COMMAND, ACL rules, cluster slots, scripts, transactions and the fast
+path. A module can be unloaded only when no client is blocked in one of its commands. An open transaction that
+has queued one of them is then aborted.
 
 Source: https://redis.io/commands/?name=module
 """
@@ -41,12 +41,12 @@ _API = 1
 _PLAIN = re.compile(rb"[A-Za-z0-9_./:=,+-]+")
 
 Settings = Callable[[bytes], Mapping[bytes, bytes]]
-"""From a module's name to what its settings are to be, by full name, `module.setting`."""
+"""Maps a module's name to the values for its settings, keyed by full name (`module.setting`)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """One that is loaded."""
+    """A loaded module."""
 
     source: Source
     path: bytes  # as it was given
@@ -68,8 +68,8 @@ def _shown(path: bytes) -> str:
 
 
 class Modules:
-    """One per node. `bind` comes first. `categories` are those of ACL rules, `units` gives the dispatcher;
-    `on_change` are told that there are other commands.
+    """One per node. `bind` must be called first. `categories` returns the ACL categories and `units` the
+    dispatcher; the `on_change` callbacks run when the set of commands changes.
     """
 
     def __init__(
@@ -93,13 +93,13 @@ class Modules:
         config.contribute("loadmodule", self._config_lines)
 
     def bind(self, table: Table, services: Mapping[type, object]) -> None:
-        """The table that modules add to, and what their handlers may need."""
+        """Sets the table that modules add to, and the services that their handlers may need."""
         self._table, self._services = table, {**services, Table: table}
 
     # Loading
 
     def load(self, path: bytes, args: Sequence[bytes], settings: Settings) -> None:
-        """MODULE LOAD, LOADEX. Raises ModuleError, which is logged; then everything is as before."""
+        """MODULE LOAD, LOADEX. On failure logs and raises ModuleError, and nothing has changed."""
         shown = _shown(path)
         try:
             source = read(Path(self._config.resolve(shown)))
@@ -117,7 +117,7 @@ class Modules:
         self._log.notice(f"Module '{source.name}' loaded from {shown}")
 
     def log_failure(self, path: bytes, why: str) -> None:
-        """Clients are told no more than that there was one."""
+        """Logs the reason; clients only learn that loading failed."""
         self._log.warning(f"Module {_shown(path)} failed to load: {why}")
 
     def _started(self, source: Source, path: bytes, args: Sequence[bytes], settings: Settings) -> Module:
@@ -149,7 +149,7 @@ class Modules:
         return Command(spec, self._guarded(source.name, spec, given))
 
     def _guarded(self, module: str, spec: CommandSpec, given: list[object]) -> Runner:
-        """The handler, whose failures are replies."""
+        """Wraps the handler so that its failures become error replies."""
         handler: Callable[..., Any] = spec.handler  # type: ignore[assignment]
         may_wait = spec.waits or bool(spec.flags & Flag.BLOCKING)
         calls = any(isinstance(each, Commands) for each in given)
@@ -230,11 +230,11 @@ class Modules:
     def _waits_in(self, module: Module, session: Session) -> bool:
         return session.blocked is not None and session.last_command in module.commands
 
-    # Told
+    # Reporting
 
     def listing(self, encoder: Encoder) -> bytes:
-        """MODULE LIST, and what HELLO tells. Vector sets are a module in Redis, by which clients know that
-        there are any.
+        """The module list for MODULE LIST and HELLO. It includes vector sets, because they are a module in
+        Redis and clients detect them here.
         """
         if not self.by_name:
             return _without_modules(encoder)
@@ -245,7 +245,7 @@ class Modules:
         return array([*modules, _vector_sets(encoder)])
 
     def info(self) -> Fields:
-        """INFO modules, with what is a module in Redis."""
+        """INFO modules, including vector sets, which are a module in Redis."""
         sources = [(module.source.name, module.source.version) for module in self.by_name.values()]
         return [
             ("module", f"name={name},ver={version},api={_API},filters=0,usedby=[],using=[],options=[]")
@@ -259,7 +259,7 @@ class Modules:
 
 
 def _set(source: Source, settings: Mapping[bytes, bytes]) -> None:
-    """Gives the module's SETTINGS the values they are to have. Raises ModuleError."""
+    """Applies the given values to the module's SETTINGS. Raises ModuleError."""
     for full_name, value in settings.items():
         holder, _, name = full_name.decode("utf-8", "replace").partition(".")
         if holder != source.name or name not in source.settings:

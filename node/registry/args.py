@@ -30,7 +30,7 @@ def integer(text: bytes, error: bytes = NOT_INTEGER) -> int:
 
 
 def int32(text: bytes, error: bytes | None = None) -> int:
-    """An integer of 32 bits. Raises CommandError, with `error` in either case when it is given."""
+    """A 32-bit integer. Raises CommandError; `error`, if given, replaces both default texts."""
     value = integer(text, error or NOT_INTEGER)
     if not -(1 << 31) <= value < 1 << 31:
         raise CommandError(
@@ -48,7 +48,7 @@ def bounded(text: bytes, low: int, high: int, error: bytes) -> int:
 
 
 def within(text: bytes, low: int, high: int, error: bytes) -> int:
-    """An integer between `low` and `high`. Raises CommandError(error), also for what is not an integer."""
+    """An integer between `low` and `high`. Raises CommandError(error), also for a non-integer."""
     value = integer(text, error)
     if not low <= value <= high:
         raise CommandError(error)
@@ -56,12 +56,12 @@ def within(text: bytes, low: int, high: int, error: bytes) -> int:
 
 
 def finite_float(text: bytes, error: bytes = NOT_FLOAT) -> float:
-    """A floating-point argument as C's strtod takes it, infinities included when they are spelled out; NaN,
-    space around it and what is out of range are refused. Raises CommandError(error).
+    """A floating-point argument as C's strtod parses it, including spelled-out infinities. NaN, surrounding
+    whitespace and out-of-range values are refused. Raises CommandError(error).
     """
     try:
         value = float(text)
-        # Only a plain number ends here; what Python takes and C does not is looked at below.
+        # Only plain numbers return here; forms that Python accepts and C does not are checked below.
         is_plain = text[0] > 32 and text[-1] > 32 and _UNDERSCORE not in text
         if is_plain and value - value == 0 and (value or text == b"0"):
             return value
@@ -76,9 +76,9 @@ def finite_float(text: bytes, error: bytes = NOT_FLOAT) -> float:
 
 
 def c_float(text: bytes) -> float | None:
-    """The number that is all of `text`, decimal, hexadecimal or infinity; None when it is none.
+    """Parses all of `text` as a decimal or hexadecimal number or infinity; None if it is not one.
 
-    One out of range is infinite, or zero.
+    An out-of-range number becomes infinity or zero.
     """
     if _DECIMAL.fullmatch(text) or _INFINITY.fullmatch(text):
         return float(text)

@@ -1,6 +1,6 @@
-"""The table of commands as the COMMAND command tells it: all derived from the declarations.
+"""The replies of the COMMAND command, all derived from the declarations.
 
-What depends on the caller's protocol version (sets, maps) takes its encoder.
+Functions whose output depends on the protocol version (sets, maps) take the caller's encoder.
 
 Source: https://redis.io/commands/command/, https://redis.io/commands/command-docs/
 """
@@ -65,13 +65,13 @@ def _step(kind: bytes, values: list[tuple[bytes, int | bytes]], encoder: Encoder
 
 
 def key_flags(flags: KeyFlag, encoder: Encoder) -> bytes:
-    """What is done to a key, in COMMAND INFO's words."""
+    """A key's flags, as COMMAND INFO names them."""
     return encoder.set([simple(name) for name in flags.names()])
 
 
 def command_docs(command: Command, encoder: Encoder) -> bytes:
     """The map of COMMAND DOCS."""
-    from node.registry.syntaxes import arguments_of  # a start needs none of it
+    from node.registry.syntaxes import arguments_of  # not needed at startup
 
     spec = command.spec
     texts = [

@@ -1,8 +1,8 @@
-"""Commands that another server has run, and that this one does not understand.
+"""Recognises commands that another server ran but this one does not understand.
 
-What a primary sends, and what an append-only file holds, has succeeded once. When it is refused here, that
-has one of two reasons. This node does not know what it means: the command, an option or a format is a newer
-server's, or there are fewer databases here. Or the command finds other data than it found there.
+A command from a primary or an append-only file has succeeded once. It can fail here for two reasons. Either
+this node does not understand it, because the command, an option or a format comes from a newer server or this
+node has fewer databases. Or the data here differs from the data that it first ran on.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ _BEGINNINGS = (
     b"err unsupported ",
     b"err wrong number of arguments",
     b"err db index is out of range",
-    b"err bad data format",  # RESTORE, of a type or an encoding that is not known
+    b"err bad data format",  # RESTORE of an unknown type or encoding
     b"err dump payload version",
 )
-_END = b"is not allowed in cluster mode"  # databases but the first
+_END = b"is not allowed in cluster mode"  # any database but the first
 
 
 def is_foreign(command: Command | None, text: bytes) -> bool:
-    """Whether a command was refused for what it is. `command` is None when nobody knows its name here; `text`
-    is the error without its dash.
+    """Whether a command failed because it is not understood here. `command` is None if its name is unknown;
+    `text` is the error without its dash.
     """
     return command is None or text.lower().startswith(_BEGINNINGS) or text.endswith(_END)

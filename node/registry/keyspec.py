@@ -1,8 +1,8 @@
-"""Where a command's keys are, said once for cluster routing, ACL, COMMAND INFO and COMMAND GETKEYS.
+"""Where a command's keys are, declared once for cluster routing, ACL, COMMAND INFO and COMMAND GETKEYS.
 
-A key specification has two steps: where to begin the search (at an index, or behind a keyword) and how to
-find the keys from there (a range, or a count that stands in the request). Some commands' keys cannot be told
-that way; they hand in a function.
+A key specification has two steps: where to start the search (at an index, or after a keyword) and how to find
+the keys from there (a range, or a count in the request). Commands whose keys cannot be described that way
+supply a function.
 
 Source: https://redis.io/docs/reference/key-specs/
 """
@@ -31,7 +31,7 @@ class KeyFlag(IntFlag):
     VARIABLE_FLAGS = 1024
 
     def names(self) -> list[bytes]:
-        """RO, RW, OW and RM stand in capitals, the others in lower case."""
+        """RO, RW, OW and RM are in upper case, the others in lower case."""
         return [_FLAG_NAMES[flag] for flag in KeyFlag if flag in self]
 
 
@@ -43,13 +43,13 @@ _FLAG_NAMES = {
 
 @dataclass(frozen=True, slots=True)
 class Index:
-    """The search begins at argument `index`."""
+    """The search starts at argument `index`."""
 
     index: int
 
 
 class Keyword(NamedTuple):
-    """The search begins behind `keyword`, looked for from `start_from` (negative: backwards from the end)."""
+    """The search starts after `keyword`, looked for from `start_from` (negative: backwards from the end)."""
 
     keyword: bytes
     start_from: int
@@ -57,7 +57,7 @@ class Keyword(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """Cannot be told from the form of the request."""
+    """Cannot be determined from the form of the request."""
 
 
 class Range(NamedTuple):
@@ -87,7 +87,7 @@ class KeySpec(NamedTuple):
 
 
 KeysFunction = Callable[[list[bytes]], list[tuple[int, KeyFlag]]]
-"""Positions and flags of the keys of a request; raises ValueError when it has none it could have."""
+"""Returns the positions and flags of a request's keys; raises ValueError if they cannot be determined."""
 
 
 def key(index: int, flags: KeyFlag, notes: str = "") -> KeySpec:
@@ -101,12 +101,12 @@ def keys(first: int, flags: KeyFlag, last: int = -1, step: int = 1, notes: str =
 
 
 def counted_keys(count_index: int, flags: KeyFlag, notes: str = "") -> KeySpec:
-    """As many keys as the argument at `count_index` says, right behind it."""
+    """The argument at `count_index` is the number of keys, which follow it directly."""
     return KeySpec(flags, Index(count_index), KeyNum(0, 1, 1), notes)
 
 
 def counted_pairs(count_index: int, flags: KeyFlag) -> KeySpec:
-    """The same of keys that have their values behind them."""
+    """Like `counted_keys`, but each key is followed by its value."""
     return KeySpec(flags, Index(count_index), KeyNum(0, 1, 2))
 
 
@@ -115,9 +115,9 @@ def unknown_keys(flags: KeyFlag, notes: str = "") -> KeySpec:
 
 
 def find_keys(specs: tuple[KeySpec, ...], argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
-    """Positions of the keys of a request, with what is done to them, by its specifications.
+    """The positions and flags of a request's keys, according to its specifications.
 
-    Raises ValueError when a count is not a number or more than there are arguments.
+    Raises ValueError if a count is not a number or exceeds the number of arguments.
     """
     found: list[tuple[int, KeyFlag]] = []
     for spec in specs:
@@ -166,7 +166,7 @@ def _positions(find: Range | KeyNum | Unknown, begin: int, argv: list[bytes]) ->
 
 
 def legacy_range(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:
-    """(first, last, step) as COMMAND INFO's older fields have it; zeros when there are no keys to tell."""
+    """(first, last, step) for COMMAND INFO's legacy fields; zeros if they can describe no keys."""
     first, last, step = 0, 0, 0
     for spec in specs:
         if not isinstance(spec.begin, Index) or not isinstance(spec.find, Range):

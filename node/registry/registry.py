@@ -1,9 +1,9 @@
-"""The table of commands: declarations → what the dispatcher runs.
+"""The command table: turns declarations into the commands that the dispatcher runs.
 
-`freeze` binds services to handlers and hangs subcommands under their containers. What a request needs
-checking is decided here, once: `Table.fast` holds the commands whose requests need nothing but an arity check
-and the route of one key (or no key at all), under their upper- and lower-case names; everything else, and
-every other spelling, takes the dispatcher's full path.
+`freeze` binds services to handlers and attaches subcommands to their containers. Which checks a request needs
+is decided here, once. The `Table.fast_*` dicts hold the commands that need only an arity check and the route
+of one key (or have no key), under their upper- and lower-case names. All other commands, and all other
+spellings, take the dispatcher's full path.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ Runner = Callable[..., Any]
 
 
 class Command:
-    """A command as it runs. `run(call, argv)` returns the encoded reply, or a Block.
+    """A runnable command. `run(call, argv)` returns the encoded reply, or a Block.
 
-    `counts` has what its calls have cost (see `node.observe.commandstats`). A request of up to `short_words`
-    words takes about the same short time as any such.
-    One that `reads_keys` only reads; a script does not, its commands do.
+    `counts` holds its call statistics (see `node.observe.commandstats`). All requests of up to `short_words`
+    arguments take about the same short time. `reads_keys` marks a command that only reads keys; it is not set
+    for a script, whose own commands do the reading.
     """
 
     __slots__ = (
@@ -66,7 +66,7 @@ class Command:
             self.short_words,
         ) = spec.traits
         self.run: Runner = run if run is not None else _container_only
-        self.noting: Runner | None = None  # what runs in its place while the use of keys is noted
+        self.noting: Runner | None = None  # the wrapper that runs instead while key usage is recorded
         self.subcommands: dict[bytes, Command] | None = {} if spec.handler is None else None
         self.counts = CallCounts()
 
@@ -74,7 +74,7 @@ class Command:
         return count == self.arity if self.arity > 0 else count >= -self.arity
 
     def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
-        """Positions of the keys in a request; not to be changed. Raises ValueError when it cannot tell."""
+        """The key positions in a request; do not modify the list. Raises ValueError if undeterminable."""
         if self.only_key is not None and len(argv) > 1:
             return self.only_key
         if self.spec.find_keys is not None:
@@ -83,13 +83,13 @@ class Command:
 
     @property
     def is_wrapped(self) -> bool:
-        """Whether something else runs than the declared handler, or `noting`."""
+        """Whether `run` is something other than the declared handler or `noting`."""
         run = getattr(self.run, "func", self.run)
         return run is not self.spec.handler and run is not self.noting
 
     @property
     def movable_keys(self) -> bool:
-        """Whether (first, last, step) do not tell all: keywords, counts, or a function."""
+        """Whether (first, last, step) cannot describe all keys, due to keywords, counts or a function."""
         return self.spec.find_keys is not None or any(_is_movable(spec) for spec in self.spec.keys)
 
     def legacy_range(self) -> tuple[int, int, int]:
@@ -100,10 +100,10 @@ class Command:
 
 
 def _is_ungated(command: Command, by_slot: bool) -> bool:
-    """Whether the gates have nothing to say while no guard holds, but about the slot of a script's keys."""
+    """Whether the command can skip the gates while no guard is set, apart from a script's slot check."""
     if command.runs_script or command.spec.name == b"PUBLISH":
         return True
-    return bool(command.spec.takes) and not by_slot  # clients that wait for keys do little else
+    return bool(command.spec.takes) and not by_slot  # clients that block on keys do little else
 
 
 def _container_only(*_: object) -> bytes:
@@ -117,11 +117,11 @@ def _is_movable(spec: KeySpec) -> bool:
 
 
 class Table:
-    """All commands by upper-case name. `declared` are the same, whatever rename-command made of them: the
-    node's own files and its primary call commands by those names, and `obeys` says while they do.
+    """All commands by upper-case name. `declared` has them under their names before rename-command. The
+    node's own files and its primary use those names; `obeys` returns True while their commands run.
 
-    Whoever keeps one of the look-up tables sees them change when modules come and go. In a cluster
-    (`by_slot`) only requests of one key go fast, since several keys must be seen to share a slot.
+    The lookup tables are updated in place when modules are loaded or unloaded. In a cluster (`by_slot`) only
+    single-key requests take the fast path, because several keys must be checked to share a slot.
     """
 
     def __init__(self, commands: dict[bytes, Command], by_slot: bool) -> None:
@@ -132,15 +132,15 @@ class Table:
         self.fast_ungated: dict[bytes, Command] = {}
         self._lookup: dict[bytes, Command] = {}
         self.by_slot = by_slot
-        self.obeys: Callable[[], bool] | None = None  # asked only where commands have other names
+        self.obeys: Callable[[], bool] | None = None  # consulted only if commands have been renamed
         self.on_change: list[Callable[[], None]] = []
-        # The replies of COMMAND and COMMAND DOCS by their kind and the protocol's version, once asked for.
+        # Cached replies of COMMAND and COMMAND DOCS, by kind and protocol version.
         self.descriptions: dict[tuple[object, int], bytes] = {}
         self.prepare()
 
     def prepare(self) -> None:
-        """Makes the look-up tables; to be called again when commands were added."""
-        self.descriptions = {}  # a reply that is under way goes into the old one
+        """Builds the lookup tables; call again after commands were added."""
+        self.descriptions = {}  # a reply still in progress is stored in the old dict
         self._all = list(self.walk())
         self._counts = [command.counts for command in self._all]
         commands = self.commands
@@ -156,12 +156,12 @@ class Table:
         self.changed()
 
     def changed(self) -> None:
-        """To be called when commands run in another way than before, too."""
+        """Notifies `on_change`; also call it when the way that commands run has changed."""
         for follow in self.on_change:
             follow()
 
     def add(self, commands: Mapping[bytes, Command]) -> None:
-        """Of a module; none of the names is taken."""
+        """Adds a module's commands; none of the names may be taken."""
         self.commands.update(commands)
         self.declared.update(commands)
         self.prepare()
@@ -172,18 +172,18 @@ class Table:
         self.prepare()
 
     def lookup(self, name: bytes) -> Command | None:
-        """A command (a container without its subcommand) by a name in any case."""
+        """Looks up a top-level command (not a subcommand) by name, ignoring case."""
         if self.obeys is not None and self.obeys():
             return self.lookup_declared(name)
         return self._lookup.get(name) or self.commands.get(name.upper())
 
     def lookup_declared(self, name: bytes) -> Command | None:
-        """The same for who is not bound by rename-command, and may know a new name from before."""
+        """Like `lookup`, for callers exempt from rename-command: tries the declared name, then new names."""
         name = name.upper()
         return self.declared.get(name) or self.commands.get(name)
 
     def find(self, name: bytes) -> Command | None:
-        """By full name as people and COMMAND INFO write it: `get`, `client|list`."""
+        """Looks up a command by its full name as in COMMAND INFO: `get`, `client|list`."""
         container, _, sub = name.upper().partition(b"|")
         command = self.commands.get(container)
         if sub and command is not None:
@@ -191,7 +191,7 @@ class Table:
         return command
 
     def called(self) -> list[Command]:
-        """Those of all commands and subcommands that clients have asked for."""
+        """The commands and subcommands that clients have called."""
         return those_called(self._counts, self._all)
 
     def walk(self) -> Iterable[Command]:
@@ -202,7 +202,7 @@ class Table:
 
 
 def _refill(table: dict[bytes, Command], commands: Mapping[bytes, Command]) -> None:
-    """By the names that clients use, which rename-command may have changed, in both cases."""
+    """Refills `table` under the names that clients use (after rename-command), in upper and lower case."""
     table.clear()
     for name, command in commands.items():
         table[name] = command
@@ -210,7 +210,7 @@ def _refill(table: dict[bytes, Command], commands: Mapping[bytes, Command]) -> N
 
 
 def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object], by_slot: bool) -> Table:
-    """Builds the table. Raises LookupError when a command needs a service that was not handed in.
+    """Builds the table. Raises LookupError if a command needs a service that is not in `services`.
 
     The table itself is among the services.
     """
@@ -251,7 +251,7 @@ def _bound(spec: CommandSpec, services: Mapping[type, object]) -> Runner | None:
 
 
 def describe_begin(begin: object) -> tuple[bytes, list[tuple[bytes, int | bytes]]]:
-    """The begin_search step of a key specification in COMMAND INFO's words."""
+    """The begin_search step of a key specification, as COMMAND INFO reports it."""
     if isinstance(begin, Index):
         return b"index", [(b"index", begin.index)]
     if isinstance(begin, Keyword):
@@ -260,7 +260,7 @@ def describe_begin(begin: object) -> tuple[bytes, list[tuple[bytes, int | bytes]
 
 
 def describe_find(find: object) -> tuple[bytes, list[tuple[bytes, int | bytes]]]:
-    """The find_keys step of a key specification in COMMAND INFO's words."""
+    """The find_keys step of a key specification, as COMMAND INFO reports it."""
     if isinstance(find, Range):
         return b"range", [(b"lastkey", find.last), (b"keystep", find.step), (b"limit", find.limit)]
     if isinstance(find, KeyNum):

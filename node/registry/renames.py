@@ -1,7 +1,7 @@
-"""rename-command: other names for commands, or none at all; lines of the configuration file.
+"""rename-command: configuration lines that rename or disable commands.
 
-Clients have to use them, and nobody else: what concerns a command otherwise (rules of users, what EXEC and
-WATCH are), the node's own append-only file, and its primary know a command by its own name.
+Only clients must use the new names. ACL rules, the handling of EXEC and WATCH, the node's own append-only
+file and its primary all keep using a command's original name.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ class RenameError(Exception):
 
 
 def rename(table: Table, name: bytes, new_name: bytes) -> None:
-    """Calls a command otherwise; the empty name takes it away. Raises RenameError, with nothing changed."""
+    """Renames a command; an empty name removes it. Raises RenameError, with nothing changed."""
     commands = table.commands
     old, new = name.upper(), new_name.upper()
     if old not in commands:

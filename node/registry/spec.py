@@ -24,7 +24,7 @@ from node.registry.keyspec import Index, KeyFlag, KeysFunction, KeySpec, Range
 class Flag:
     """The flags of COMMAND INFO, in its order.
 
-    Plain numbers: those of an enum take ten times as long to combine, and most requests are asked for some.
+    Plain ints, because enum flags take ten times as long to combine and most requests test some flags.
     """
 
     WRITE = 1 << 0
@@ -80,13 +80,13 @@ HandlerT = TypeVar("HandlerT", bound=Handler)
 _NEEDS_FULL_PATH = BLOCKING | ADMIN | NO_AUTH | PUBSUB | ASKING | NO_MULTI | NOSCRIPT
 _WORDS_OF_MANY = 8
 _COUNTS = frozenset((b"LPOP", b"RPOP", b"SPOP", b"SRANDMEMBER", b"ZPOPMIN", b"ZPOPMAX"))
-"""Fast without the last word, which says how many."""
+"""Fast only without their last argument, the count."""
 _SHORT = frozenset((b"SET", b"LINDEX", b"LSET", b"LMOVE", b"RPOPLPUSH"))
-"""Not flagged FAST, and yet none takes long."""
+"""Not flagged FAST, but they never take long."""
 
 
 class Traits(NamedTuple):
-    """What follows from a declaration, for `node.registry.registry.Command`."""
+    """Properties derived from a declaration, for `node.registry.registry.Command`."""
 
     title: bytes
     is_write: bool
@@ -121,18 +121,18 @@ class CommandSpec:
     replaced_by: str = ""
     deprecated_since: str = ""
     waits: bool = False  # whether the handler may return a Block though the flags do not say so
-    module: str = ""  # where it comes from, when not with the node
+    module: str = ""  # the module that declares it; empty for built-in commands
     takes: bytes = (
-        b""  # of a command of the engine that waits for keys: what it takes, see node.clients.blocking
+        b""  # for an engine command that blocks on keys: what it takes from them, see node.clients.blocking
     )
 
     @property
     def names_keys(self) -> bool:
-        """Whether a request has keys, and not only words that name its slot as a key would."""
+        """Whether requests have real keys, not just arguments that are routed to a slot like keys."""
         return self.find_keys is not None or any(not spec.flags & KeyFlag.NOT_KEY for spec in self.keys)
 
     def acl_categories(self) -> list[str]:
-        """Those declared, and those that follow from the flags, each with its `@`, in no order of meaning."""
+        """The declared categories and those implied by the flags, each with its `@`, in no special order."""
         found = ["@" + name for name in self.categories]
         flags = self.flags
         if flags & WRITE:
@@ -150,7 +150,7 @@ class CommandSpec:
 
     @cached_property
     def traits(self) -> Traits:
-        """Found once in a process, however many nodes are made in it."""
+        """Computed once per process, however many nodes the process creates."""
         is_write = bool(self.flags & WRITE)
         found = self._keys_from_first()
         has_one_key = found is not None and found.last == 0 and len(self.keys) == 1
@@ -168,8 +168,8 @@ class CommandSpec:
         )
 
     def _keys_from_first(self) -> Range | None:
-        """Where a request's keys are when they begin at its first argument and nothing but the dispatcher's
-        fast path is needed to run it; None otherwise.
+        """The range of a request's keys, if they start at its first argument and the dispatcher's fast path
+        can run it; None otherwise.
         """
         if self.handler is None or self.flags & _NEEDS_FULL_PATH or self.waits:
             return None
@@ -192,7 +192,7 @@ DECLARED: list[CommandSpec] = []
 """Every declaration, in the order of import; `node.registry.registry` makes a table of it."""
 
 FOR_SENTINELS: list[CommandSpec] = []
-"""What a process in sentinel mode has in place of the commands of these names, and beside others."""
+"""The commands of sentinel mode. They replace commands of the same name and are added to the others."""
 
 
 def command(

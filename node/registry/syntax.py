@@ -1,12 +1,12 @@
-"""How a command is called, in a notation of one line, read into what COMMAND DOCS tells of its arguments.
+"""A one-line notation for a command's syntax, parsed into the arguments that COMMAND DOCS reports.
 
     SET key:k value [condition=<NX | XX>] [GET] [expiration=<EX seconds:i | PX milliseconds:i | KEEPTTL>]
 
-A lower-case word is a value: its name, after a colon the letter of its type (`_KINDS`; none: a string), after
-a slash how it is shown where that is not its name. `:k2` is a key found by the command's key specification 2;
-without a number keys are counted. An upper-case word, or one in quotes, is a token: one of its own, or with
-what follows it the token before a value. `name=<a | b>` is a choice, `name=(a b)` a block, `name=TOKEN` a
-token of another name. Brackets mean optional, `...` may be repeated, `,...` may be repeated with its token.
+A lower-case word is a value: its name, then optionally a colon and its type letter (`_KINDS`; the default is
+string), then optionally a slash and its display text. `:k2` is a key found by the command's key specification
+2; keys without a number are numbered in order. An upper-case or quoted word is a token, which either stands
+alone or precedes a value. `name=<a | b>` is a choice, `name=(a b)` a block, and `name=TOKEN` a token with a
+different name. Brackets mean optional, `...` means repeatable, and `,...` means repeatable with its token.
 
 Source: https://redis.io/docs/latest/develop/reference/command-arguments/
 """
@@ -32,8 +32,8 @@ _CLOSING = {"<": ">", "(": ")", "[": "]"}
 
 @dataclass(frozen=True, slots=True)
 class Argument:
-    """`kind` is the type in COMMAND DOCS's words; `parts` are those of a block or the branches of a choice
-    (oneof). `key_spec` is an index into the command's key specifications, -1 for what is not a key.
+    """`kind` is the type as COMMAND DOCS names it; `parts` are the members of a block or the branches of a
+    choice (oneof). `key_spec` is an index into the command's key specifications, -1 if this is not a key.
     """
 
     name: str
@@ -47,7 +47,7 @@ class Argument:
     parts: tuple[Argument, ...] = ()
 
     def least_words(self) -> int:
-        """How many words of a request it takes at least."""
+        """The minimum number of request arguments that it takes."""
         if self.optional:
             return 0
         words = [part.least_words() for part in self.parts]
@@ -55,14 +55,14 @@ class Argument:
         return own + (self.kind not in ("oneof", "block", "pure-token")) + (self.token is not None)
 
     def is_variable(self) -> bool:
-        """Whether it may take more words, or fewer."""
+        """Whether the number of request arguments that it takes can vary."""
         sizes = {part.least_words() for part in self.parts} if self.kind == "oneof" else set()
         within = any(part.is_variable() for part in self.parts)
         return self.optional or self.multiple or len(sizes) > 1 or within
 
 
 def parse(text: str) -> tuple[Argument, ...]:
-    """Raises ValueError for what is not in the notation."""
+    """Raises ValueError if `text` is not valid in the notation."""
     reader = _Reader(_WORDS.findall(text))
     return tuple(reader.items(""))
 
@@ -86,7 +86,7 @@ class _Reader:
         return word
 
     def items(self, end: str) -> Iterator[Argument]:
-        """Items up to the closing `end`, which is taken too."""
+        """The items up to the closing `end`, which is consumed too."""
         while (word := self._peek()) != end:
             if not word:
                 raise ValueError(f"{end} is missing")

@@ -1,12 +1,11 @@
-"""The arguments of every command of Redis 7.2 (and of 7.4's for times to live of hash fields), a line each,
-in the notation of `node.registry.syntax`; an indented line goes on with the one before. Commands that are not
-served yet have their line already.
+"""The arguments of every Redis 7.2 command (and of 7.4's commands for hash field TTLs), one line each, in the
+notation of `node.registry.syntax`. An indented line continues the previous one. Commands that are not
+implemented yet already have their line.
 
-Facts of src/commands/*.json of those versions; CLUSTER SLOT-STATS, DELEX, DIGEST, HGETDEL, HGETEX, HSETEX,
-HOTKEYS, MSETEX, INCREX, XACKDEL, XCFGSET, XDELEX, XIDMPRECORD, XNACK, those of arrays, the later conditions
-of SET, operations of BITOP, options of streams and AGGREGATE COUNT are of Redis 8, COMMANDLOG, DELIFEQ,
-BYPOLYGON, NOSCORES, HSETEX's conditions on the key, and most filters of CLIENT LIST and CLIENT KILL of
-Valkey 9.
+The source is src/commands/*.json of those versions. From Redis 8: CLUSTER SLOT-STATS, DELEX, DIGEST, HGETDEL,
+HGETEX, HSETEX, HOTKEYS, MSETEX, INCREX, XACKDEL, XCFGSET, XDELEX, XIDMPRECORD, XNACK, the array commands, the
+newer SET conditions, BITOP operations and stream options, and AGGREGATE COUNT. From Valkey 9: COMMANDLOG,
+DELIFEQ, BYPOLYGON, NOSCORES, HSETEX's conditions on the key, and most filters of CLIENT LIST and CLIENT KILL.
 """
 
 from __future__ import annotations
@@ -438,5 +437,5 @@ _SYNTAX = {
 
 @cache
 def arguments_of(title: str) -> tuple[Argument, ...]:
-    """Of the command of that title (`container|sub`); empty when it takes none, or is not known."""
+    """The arguments of the command `title` (`container|sub`); empty if it takes none or is unknown."""
     return parse(_SYNTAX.get(title, ""))

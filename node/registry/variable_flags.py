@@ -5,7 +5,7 @@ from __future__ import annotations
 from node.registry.keyspec import KeyFlag
 
 _READS_OF_BITFIELD = {b"GET": 3, b"OVERFLOW": 2}
-"""Operations that change nothing, and how many words each has."""
+"""The read-only operations, and the number of arguments that each takes up."""
 
 
 def flags_of_request(name: bytes, argv: list[bytes], declared: KeyFlag) -> KeyFlag:
@@ -18,7 +18,7 @@ def flags_of_request(name: bytes, argv: list[bytes], declared: KeyFlag) -> KeyFl
 
 
 def _bitfield_writes(argv: list[bytes]) -> bool:
-    """Also when the request is not understood, to be safe."""
+    """Also True for a malformed request, to be safe."""
     at = 2
     while at < len(argv):
         size = _READS_OF_BITFIELD.get(argv[at].upper())
