@@ -1,12 +1,11 @@
-"""Notes of when keys were used, or how often: what OBJECT IDLETIME and FREQ tell and LRU and LFU eviction
-compare.
+"""Records when or how often keys are used, for OBJECT IDLETIME, OBJECT FREQ and LRU and LFU eviction.
 
-They are taken only where they are needed: under a policy that names LRU or LFU, and from the first OBJECT
-IDLETIME on. Until then commands are not slowed: wrappers around those that use keys take the notes, which
-are put in place when observation begins and taken away when it ends. The compiled data plane goes past the
-wrappers, and takes the same notes of the commands that have one (`Command.noting`).
+Usage is recorded only when needed: under an LRU or LFU policy, and from the first OBJECT IDLETIME on. Until
+then commands are not slowed. Wrappers around the commands that use keys do the recording; they are installed
+when it starts and removed when it ends. The compiled data plane bypasses the wrappers and records usage
+itself for the commands that have one (`Command.noting`).
 
-What a note says is the matter of `node.compiled.use_clock`; it is kept in the key's record.
+`node.compiled.use_clock` defines the format of a usage note, which is stored in the key's record.
 
 Source: https://redis.io/docs/reference/eviction/.
 """
@@ -27,8 +26,8 @@ from node.session.call import Call
 
 _NO_USE = frozenset(
     (
-        b"RESTORE",  # says itself when its key was used
-        b"EVAL", b"EVAL_RO", b"EVALSHA", b"EVALSHA_RO", b"FCALL", b"FCALL_RO",  # what they call is noted
+        b"RESTORE",  # sets its key's usage itself
+        b"EVAL", b"EVAL_RO", b"EVALSHA", b"EVALSHA_RO", b"FCALL", b"FCALL_RO",  # their calls are recorded
         b"EXISTS", b"TYPE", b"TTL", b"PTTL", b"EXPIRETIME", b"PEXPIRETIME",
         b"OBJECT|ENCODING", b"OBJECT|FREQ", b"OBJECT|IDLETIME", b"OBJECT|REFCOUNT", b"MEMORY|USAGE",
     )
@@ -39,7 +38,7 @@ _TO_ANOTHER_DATABASE = frozenset((b"COPY", b"MOVE"))
 
 
 class Accesses:
-    """The observer of one node. `bind` hands it the table of commands before anything is asked."""
+    """Records key usage for one node. `bind` must give it the command table before any other call."""
 
     def __init__(self, config: Config, clock: Clock, uses: UseClock) -> None:
         self._config = config
@@ -54,7 +53,7 @@ class Accesses:
 
     @property
     def now_ms(self) -> int:
-        """The time of notes that are made now."""
+        """The timestamp for notes made now."""
         return self._clock.now_ms
 
     def bind(self, table: Table) -> None:
@@ -80,7 +79,7 @@ class Accesses:
         self.wrap_all(self._table)
 
     def wrap_all(self, table: Table) -> None:
-        """To be called again when there are other commands."""
+        """Call again when the set of commands changes."""
         for command, run in self._unwrapped:
             command.run, command.noting = run, None
         self._unwrapped = []
@@ -105,7 +104,7 @@ class Accesses:
 
     def _wrap_any(self, command: Command) -> Runner:
         run, keys_of = command.run, command.keys_of
-        always = command.name == b"TOUCH"  # even of a client that has asked for NO-TOUCH
+        always = command.name == b"TOUCH"  # even for a client with NO-TOUCH
         anywhere = command.name in _TO_ANOTHER_DATABASE
         note, creates = self._note, command.is_write
 
@@ -127,14 +126,14 @@ class Accesses:
     def _note(
         self, database: Database, name: bytes, slot: int, now_ms: int, creates: bool, touches: bool
     ) -> None:
-        """Notes a command on a key, which may be gone."""
+        """Records a command's use of a key; the key may no longer exist."""
         before = database.note_of(name, slot)
         after = self.uses.used(before, now_ms, creates, touches)
         if after != before:
             database.set_note(name, slot, after)
 
     def restore(self, database: Database, name: bytes, idle_s: int | None, frequency: int | None) -> None:
-        """What RESTORE or a snapshot says of a key that it has made; what is not observed does not count."""
+        """Sets a new key's usage from RESTORE or a snapshot; a measure that is not recorded is ignored."""
         if self.uses.observed != NOTHING:
             told = -1 if idle_s is None else idle_s, -1 if frequency is None else frequency
             database.set_note(name, key_slot(name), self.uses.made(self.now_ms, *told))
@@ -142,14 +141,14 @@ class Accesses:
     # Eviction
 
     def rank(self, database: Database, name: bytes) -> int:
-        """How much a key deserves to be evicted."""
+        """How good a candidate for eviction a key is."""
         rank: int = self.uses.rank(database.note_of(name, key_slot(name)), self.now_ms)
         return rank
 
     # Snapshots
 
     def usage(self) -> Callable[[int], tuple[int | None, int | None]] | None:
-        """What a snapshot says by a key's note: idle seconds, counter. None: no policy asks for either."""
+        """Converts a note to (idle seconds, LFU counter) for snapshots; None if the policy needs neither."""
         uses, now_ms, policy = self.uses, self.now_ms, self._config[MAXMEMORY_POLICY]
         if policy.endswith("lfu"):
             return lambda note: (None, uses.frequency(note, now_ms))

@@ -1,8 +1,8 @@
-"""How much waits in the buffers of all clients: what INFO tells of them.
+"""Statistics on the buffers of all clients, for INFO.
 
-Up to some thousand clients are asked at once, at most ten times a second. To ask more would stop everybody
-whenever a dashboard looks, so they are asked a tenth at a time, ten times a second, and the sums of the last
-whole round are told.
+Up to a few thousand clients are surveyed at once, at most ten times a second. Surveying more at once would
+stall the server whenever a dashboard polls. So they are surveyed a tenth at a time, ten times a second, and
+INFO reports the totals of the last complete round.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ _ACTIVE_MS = 512  # as in redis-server
 
 @dataclass(slots=True, eq=False)
 class Buffers:
-    """Of some clients: how many are replicas, and bytes that wait."""
+    """Totals for a group of clients: how many are replicas, and their buffered bytes."""
 
     replicas: int = 0
-    active: int = 0  # who sent something lately
+    active: int = 0  # clients that sent something recently
     longest_input: int = 0
     longest_output: int = 0
     client_output: int = 0
@@ -47,14 +47,14 @@ class Buffers:
 
 
 class ClientsSurvey:
-    """`sessions` are all there are, as they come and go."""
+    """`sessions` is a live view of all sessions."""
 
     def __init__(self, sessions: Mapping[int, Session], clock: Clock) -> None:
         self._sessions = sessions
         self._clock = clock
-        self._looked: tuple[int, int] | None = None  # how many clients there were at the last look, and when
-        self._left: list[Session] = []  # of the round that is under way
-        self._size = 0  # of its parts
+        self._looked: tuple[int, int] | None = None  # the client count and time of the last survey
+        self._left: list[Session] = []  # not yet surveyed in the current round
+        self._size = 0  # sessions per step
         self._gathered = Buffers()
         self.told = Buffers()
 
@@ -62,7 +62,7 @@ class ClientsSurvey:
         return len(self._sessions)
 
     def look(self) -> Buffers:
-        """Now, or within the last second."""
+        """The current totals, or totals from within the last second."""
         if len(self._sessions) > ASKED_AT_ONCE:
             return self.told
         count, now_ms = len(self._sessions), self._clock.now_ms
@@ -73,7 +73,7 @@ class ClientsSurvey:
         return self.told
 
     def step(self) -> None:
-        """Called by the cron, every 100 ms while there are many."""
+        """Called by the cron every 100 ms while there are many clients."""
         if len(self._sessions) <= ASKED_AT_ONCE:
             self._left.clear()
             return
@@ -87,5 +87,5 @@ class ClientsSurvey:
             self.told = self._gathered
 
     def due_in_s(self) -> float:
-        """When the next step is."""
+        """Seconds until the next step is due."""
         return 0 if len(self._sessions) > ASKED_AT_ONCE else math.inf

@@ -1,12 +1,11 @@
-"""Calls that are looked at for more than their time: large ones, and, while HOTKEYS tracks, all that have
-keys.
+"""Inspects some calls beyond timing them: large calls, and all calls with keys while HOTKEYS is tracking.
 
-A call costs nothing for it. What there is to see of most is known from the reply: one of `from_bytes` is
-worth a closer look. That is 0, so every call is, while keys are tracked, and while requests count as large
-that may arrive together with others. Longer ones come in pieces, and whoever puts those together says so
-(`at_long`).
+Other calls pay nothing. For most calls the reply's length decides: a reply of at least `from_bytes` gets a
+closer look. `from_bytes` is 0, which selects every call, while keys are tracked, and while the threshold for
+large requests is so low that such a request may arrive together with others. Longer requests arrive in
+pieces, and the code that assembles them signals this (`at_long`).
 
-What a script calls is a part of the script's call.
+Commands called by a script count as part of the script's call.
 """
 
 from __future__ import annotations
@@ -26,16 +25,16 @@ if TYPE_CHECKING:
     from node.compiled.key_costs import KeyCosts
 
 LONG_REQUEST_BYTES = 1 << 20
-"""One chunk of what a client sends is shorter."""
+"""A single chunk of client input is always shorter than this."""
 _NEVER_BYTES = 1 << 62
 
 OnLarge = Callable[[Session, Command, list[bytes], int, int], None]
-"""Session, command, request, and the bytes of request and reply, of which at least one counts as large."""
+"""Session, command, request, and the sizes of request and reply, at least one of which is large."""
 
 
 class CloserLook:
-    """One per node. Requests of `request_bytes` and replies of `reply_bytes` are large; `costs` has what keys
-    cost, None while nobody tracks them.
+    """One per node. Requests from `request_bytes` and replies from `reply_bytes` up are large. `costs` holds
+    the costs per key; it is None while keys are not tracked.
     """
 
     def __init__(
@@ -62,14 +61,14 @@ class CloserLook:
         self.from_bytes = 0 if looks_at_all else self.reply_bytes
 
     def track(self, costs: KeyCosts | None) -> None:
-        """From here on `costs` is told of all calls that have keys, each of which is timed alone."""
+        """From now on, every call with keys is timed individually and reported to `costs`."""
         self.costs = costs
         self._timing.time_alone(costs is not None)
         self._follow()
 
     @contextmanager
     def at_long(self) -> Iterator[None]:
-        """What runs inside may be a long request."""
+        """Wraps the execution of a request that may be long."""
         self.from_bytes = 0
         try:
             yield
@@ -77,14 +76,14 @@ class CloserLook:
             self._choose()
 
     def look_after_wait(self, session: Session, argv: list[bytes], reply: bytes) -> None:
-        """A client got what it has waited for. The time that took is nobody's."""
+        """Called when a blocked client is served. The time it waited is not charged to any key."""
         if len(reply) >= self.from_bytes and session.last_command is not None:
             self.look(session, session.last_command, argv, 0, len(reply))
 
     def look(
         self, session: Session, command: Command, argv: list[bytes], elapsed_ns: int, reply_bytes: int
     ) -> None:
-        """A call with a reply of at least `from_bytes` has run."""
+        """Called after a call whose reply has at least `from_bytes`."""
         if self._in_script(session) and not command.runs_script:
             return
         request_bytes = wire_length([argv])
@@ -94,7 +93,7 @@ class CloserLook:
             try:
                 keys = [argv[place] for place, _ in command.keys_of(argv)]
             except ValueError:
-                return  # it has been refused for where they should be
+                return  # the request was refused because its key arguments are malformed
             self.costs.note(keys, elapsed_ns, request_bytes + reply_bytes)
 
 

@@ -1,9 +1,9 @@
-"""The logs of calls that stand out: slow ones, long requests, long replies. The first is the slow log.
+"""The logs of unusual calls: slow calls (the slow log), large requests and large replies.
 
-An entry is made small when it is made, so that the log cannot hold on to a request of a gigabyte: at most
-slowlog-entry-max-argc words, each of at most slowlog-entry-max-string-len bytes, with a note of what is left
-out. The time is that of running the command; waiting for a key, and sending the reply, are not part of it. A
-limit that was lowered holds from the next entry on.
+An entry is truncated when it is created, so that the log cannot retain a gigabyte request. It keeps at most
+slowlog-entry-max-argc arguments, each of at most slowlog-entry-max-string-len bytes, and notes what was left
+out. The time covers running the command, but not blocking on a key or sending the reply. A lowered limit
+applies from the next entry on.
 
 Source: https://redis.io/commands/slowlog-get/, https://valkey.io/commands/commandlog-get/
 """
@@ -26,7 +26,7 @@ from node.session.session import Session
 
 
 class LoggedCall(NamedTuple):
-    """`at_s` is Unix time; `cost` is in microseconds or bytes, as the log is of; `argv` is shortened."""
+    """`at_s` is Unix time; `cost` is in microseconds or bytes, depending on the log; `argv` is shortened."""
 
     id: int
     at_s: int
@@ -37,7 +37,7 @@ class LoggedCall(NamedTuple):
 
 
 class CallLog:
-    """One of the logs. Ids are never used twice."""
+    """One of the logs. Ids are never reused."""
 
     def __init__(self, config: Config, max_len: Directive[int]) -> None:
         self._config = config
@@ -49,7 +49,7 @@ class CallLog:
         return len(self._calls)
 
     def add(self, session: Session, command: Command, argv: list[bytes], cost: int) -> None:
-        """Logs a call, unless its command never is."""
+        """Logs a call, unless its command has SKIP_SLOWLOG."""
         config = self._config
         if command.flags & Flag.SKIP_SLOWLOG:
             return
@@ -73,7 +73,7 @@ class CallLog:
 
 
 class CommandLog:
-    """The three of one node, also by the names that COMMANDLOG has for them."""
+    """A node's three logs; `by_name` has them under their COMMANDLOG names."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -93,7 +93,7 @@ class CommandLog:
         self._slow_ms = self._slowest_ms = 0.0
 
     def hear_slow(self, session: Session, command: Command, argv: list[bytes], elapsed_ns: int) -> None:
-        """A call that may have been slow: see node.observe.commandstats."""
+        """Called for a call that may have been slow: see node.observe.commandstats."""
         threshold_us, took_us = self._config[directives.SLOWLOG_LOG_SLOWER_THAN], elapsed_ns // 1000
         if threshold_us < 0 or took_us < threshold_us:
             return
@@ -106,7 +106,7 @@ class CommandLog:
     def hear_large(
         self, session: Session, command: Command, argv: list[bytes], request_bytes: int, reply_bytes: int
     ) -> None:
-        """A call whose request, reply or both are large: see node.observe.closer_look."""
+        """Called for a call with a large request, reply or both: see node.observe.closer_look."""
         limit_bytes = self._config[directives.COMMANDLOG_REQUEST_LARGER_THAN]
         if 0 <= limit_bytes <= request_bytes:
             self.large_requests.add(session, command, argv, request_bytes)
@@ -124,7 +124,7 @@ class CommandLog:
 
 
 def shortened(argv: list[bytes], words_max: int, word_bytes_max: int) -> list[bytes]:
-    """At most `words_max` words; the last tells how many more there were."""
+    """At most `words_max` arguments; if some are cut, the last one says how many."""
     if len(argv) <= words_max:
         return [_short(word, word_bytes_max) for word in argv]
     kept = [_short(word, word_bytes_max) for word in argv[: words_max - 1]]

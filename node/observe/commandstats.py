@@ -1,17 +1,17 @@
-"""How long commands take: INFO commandstats and latencystats, LATENCY HISTOGRAM, and who is told of slow
-calls.
+"""Command timing: INFO commandstats and latencystats, LATENCY HISTOGRAM, and the reporting of slow calls.
 
-To read a clock twice for each command would cost a pipelined GET a tenth. Requests differ in what can be
-learned from it. One that takes the same short time whatever it says (`Command.short_words`: few words for a
-command flagged fast, and SET) is timed in *runs* by the data plane: as long as a client's requests in hand
-are for the same command, one reading begins the run and one ends it, and each call of it counts with the
-mean. Their sum is right. Every other request, one that is alone in a chunk, what Python runs, and what a
-transaction or a script runs, is timed alone. So the times of a client that does not pipeline are exact.
+Reading the clock twice per command would add a tenth to the cost of a pipelined GET, and for some requests it
+would tell us little. Those always take about the same short time (`Command.short_words`: SET and commands
+flagged fast, with few arguments), so the data plane times them in *runs*. A run is a series of a client's
+buffered requests for the same command. The clock is read at its start and end, and each call is counted with
+the mean, so the sum is exact. All other requests are timed individually, as is a request that is alone in its
+chunk, runs in Python, or runs in a transaction or script. So times are exact for a client that does not
+pipeline.
 
-Only a call that was timed alone can be told to be slow. When somebody asks for slow ones below `RUNS_FROM_NS`
-(slowlog-log-slower-than, latency-monitor-threshold), all are timed alone, and pay for it.
+Only an individually timed call can be reported as slow. If a threshold (slowlog-log-slower-than,
+latency-monitor-threshold) is below `RUNS_FROM_NS`, all calls are timed individually and pay for it.
 
-`node.compiled.call_counts` has how many calls took how long.
+`node.compiled.call_counts` holds the histograms.
 
 Source: https://redis.io/commands/info/, https://redis.io/commands/latency-histogram/
 """
@@ -34,9 +34,9 @@ OnSlow = Callable[[Session, Command, list[bytes], int], None]
 
 
 class Timing:
-    """Takes the times. Whoever is in `on_slow` is told of calls of at least `slow_ns`.
+    """Times calls. The `on_slow` callbacks are notified of calls that take at least `slow_ns`.
 
-    Without `tracking` (latency-tracking) nobody is shown how times are distributed.
+    Without `tracking` (latency-tracking), latency distributions are not shown.
     """
 
     def __init__(self, config: Config) -> None:
@@ -73,17 +73,17 @@ class Timing:
             changed()
 
     def time_alone(self, wanted: bool) -> None:
-        """Whether somebody needs the time of each call, however short it is."""
+        """Sets whether every call must be timed individually, however short it is."""
         self._alone = wanted
         self._follow()
 
     def tell(self, session: Session, command: Command, argv: list[bytes], elapsed_ns: int) -> None:
-        """A call took at least `slow_ns`."""
+        """Reports a call that took at least `slow_ns`."""
         for hear in self.on_slow:
             hear(session, command, argv, elapsed_ns)
 
 
-# What INFO tells
+# INFO
 
 
 def command_lines(table: Table) -> Fields:

@@ -1,7 +1,7 @@
-"""Prometheus's text format, written as it is collected.
+"""Writes Prometheus's text format directly, as the figures are collected.
 
-prometheus_client makes an object for each figure and looks at each name again. The page of an idle node took
-3.4 ms that way, in which no client was served, instead of 0.7.
+prometheus_client creates an object per figure and checks every name again. With it, an idle node's page took
+3.4 ms instead of 0.7 ms, and no client was served meanwhile.
 
 Source: https://prometheus.io/docs/instrumenting/exposition_formats/
 """
@@ -14,7 +14,7 @@ _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 def gauge(name: str, told: str, value: object) -> str:
-    """`told` says in a sentence what it is."""
+    """`told` is the metric's help text, one sentence."""
     return f"# HELP {name} {told}\n# TYPE {name} gauge\n{name} {value}\n"
 
 
@@ -23,7 +23,7 @@ def counter(name: str, told: str, value: object) -> str:
 
 
 def gauges(name: str, told: str, samples: Iterable[tuple[str, object]]) -> str:
-    """One figure for each of several `labels`."""
+    """One sample for each set of `labels`."""
     return _family(name, "gauge", told, samples)
 
 

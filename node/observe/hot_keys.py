@@ -1,8 +1,7 @@
-"""HOTKEYS: which keys cost most, of the node's time and of its network traffic, while somebody tracks that.
+"""HOTKEYS: finds the keys that cost the node most time and network traffic while tracking is on.
 
-What calls cost is gathered by `node.compiled.key_costs`, to which `node.observe.closer_look` tells them.
-Nobody is told anything while nothing is tracked. What was found stays until it is forgotten, or tracking
-begins anew.
+`node.observe.closer_look` reports each call's cost to `node.compiled.key_costs`, which accumulates it.
+Nothing is reported while tracking is off. The results are kept until they are reset or tracking starts again.
 
 Source: https://redis.io/commands/hotkeys-start/, https://redis.io/commands/hotkeys-get/
 """
@@ -22,8 +21,8 @@ from node.observe.info import Fields
 
 
 class Wanted(NamedTuple):
-    """What to track: `times` and `sizes` say of which costs, `most` how many keys are told of each. One of
-    `sample_ratio` calls counts, of keys in `slots`, or in all when these are None.
+    """What to track. `times` and `sizes` select the metrics, and `most` is how many keys to report for each.
+    One in `sample_ratio` calls is counted, for keys in `slots` (None: all slots).
     """
 
     times: bool
@@ -35,7 +34,7 @@ class Wanted(NamedTuple):
 
 
 class Tracked:
-    """What one tracking has found. Times are in milliseconds, of this process since it began."""
+    """The results of one tracking session. Times are in milliseconds; CPU times count from its start."""
 
     def __init__(self, wanted: Wanted, now_ms: int) -> None:
         slots = wanted.slots
@@ -43,7 +42,7 @@ class Tracked:
         self.wanted = wanted
         self.costs = KeyCosts(wanted.times, wanted.sizes, wanted.sample_ratio, selected, secrets.randbits(63))
         self.since_ms = now_ms
-        self.until_ms: int | None = None  # while it goes on
+        self.until_ms: int | None = None  # None while tracking
         self._cpu_before_ms = _cpu_ms()
         self._cpu_ms = (0, 0)
 
@@ -51,7 +50,7 @@ class Tracked:
         self._cpu_ms, self.until_ms = self.cpu_ms(), now_ms
 
     def cpu_ms(self) -> tuple[int, int]:
-        """What the process has used meanwhile, in user and in system mode."""
+        """The process's CPU time during the session, in user and in system mode."""
         if self.until_ms is not None:
             return self._cpu_ms
         before, now = self._cpu_before_ms, _cpu_ms()
@@ -64,7 +63,7 @@ def _cpu_ms() -> tuple[int, int]:
 
 
 class HotKeys:
-    """One per node. `last` is what was tracked last, or is being tracked; None when there is nothing."""
+    """One per node. `last` is the current or most recent tracking session; None if there is none."""
 
     def __init__(self, clock: Clock, timers: Timers, look: CloserLook) -> None:
         self._clock = clock
@@ -78,7 +77,7 @@ class HotKeys:
         return self.last is not None and self.last.until_ms is None
 
     def start(self, wanted: Wanted) -> None:
-        """Called while nothing is tracked."""
+        """Tracking must be off."""
         now_ms = self._clock.now_ms
         self.last = Tracked(wanted, now_ms)
         self._look.track(self.last.costs)
@@ -86,7 +85,7 @@ class HotKeys:
             self._end = self._timers.at(now_ms + wanted.duration_ms, self.stop)
 
     def stop(self) -> None:
-        """Called while keys are tracked."""
+        """Tracking must be on."""
         assert self.last is not None
         self.last.end(self._clock.now_ms)
         self._look.track(None)
@@ -99,10 +98,10 @@ class HotKeys:
         return until_ms - tracked.since_ms
 
     def forget(self) -> None:
-        """Called while nothing is tracked."""
+        """Tracking must be off."""
         self.last = None
 
     def info(self) -> Fields:
-        """INFO hotkeys: nothing when there is nothing to be had from HOTKEYS GET."""
+        """INFO hotkeys; empty when HOTKEYS GET has nothing to return."""
         if self.last is not None:
             yield "hotkeys-tracking-active", int(self.is_active)

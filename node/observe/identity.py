@@ -1,4 +1,4 @@
-"""What a node says of itself to whoever asks: HELLO, INFO, the log's lines."""
+"""How a node identifies itself in HELLO, INFO and log lines."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from node.config.table import CLUSTER_ENABLED
 
 
 class Identity:
-    """`run_id` is new with every start. `is_replica` tells the node's role."""
+    """`run_id` is new on every start. `is_replica` returns the node's role."""
 
     def __init__(self, config: Config, is_replica: Callable[[], bool], *, as_sentinel: bool = False) -> None:
         self.mode = "sentinel" if as_sentinel else "cluster" if config[CLUSTER_ENABLED] else "standalone"

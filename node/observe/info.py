@@ -1,17 +1,17 @@
-"""INFO: sections by name, each told by those who know.
+"""INFO: named sections, filled in by the services that own the data.
 
-A service contributes to a section with `add`; what several add to one section follows each other. Sections
-appear in Redis's order, others behind them.
+A service contributes to a section with `add`; contributions to one section appear one after another. Sections
+appear in Redis's order, followed by any others.
 
-Clients and scrapers ask all the time, so the text is compiled (`node.compiled.info`), and a field that is
-always there is declared once: its name, and where its value comes from. That is a line in the service that
-knows it:
+Clients and scrapers poll INFO constantly, so compiled code builds the text (`node.compiled.info`). A field
+that is always present is declared once, with its name and the source of its value. That takes one line in the
+service that owns it:
 
     "total_forks": Of(self, "total"),  # an attribute
-    "pubsub_channels": Size(self._channels),  # how many there are
+    "pubsub_channels": Size(self._channels),  # a length
     "hz": config.source(directives.HZ),  # a directive
-    "mem_allocator": "python",  # what never changes
-    "loading": lambda: self.active,  # or whatever a function returns, for ten times the price
+    "mem_allocator": "python",  # a constant
+    "loading": lambda: self.active,  # a function's result, at ten times the cost
 
 Source: https://redis.io/commands/info/
 """
@@ -26,11 +26,11 @@ from node.compiled.info import Of as Of
 from node.compiled.info import Size as Size
 
 Sources = Mapping[str, object]
-"""Fields that a section always has, and where their values come from. One whose value is None is left out."""
+"""A section's fixed fields and the sources of their values. A field whose value is None is left out."""
 Fields = Iterable[tuple[str, object]]
-"""Names with values: an int, a bool (1 or 0), a float (told with two decimals), or text."""
+"""Names with values: an int, a bool (1 or 0), a float (printed with two decimals), or text."""
 Provider = Callable[[], Fields]
-"""Makes fields that come and go."""
+"""Produces fields that are not always present."""
 
 _ORDER = (
     "server",
@@ -61,12 +61,12 @@ _TITLES = {
 }
 _ONLY_WHEN_ASKED = frozenset(("commandstats", "latencystats", "tls", "cluster_info", "scriptingengines"))
 _ONLY_WHEN_NAMED = frozenset(("keysizes",))
-"""Not even with everything: they take time."""
+"""Left out even of `everything`, because they are slow."""
 _EVERYTHING = frozenset((b"all", b"everything"))
 
 _CHOICES_MAX = 64
 _Section = tuple[bytes, list[Provider]]
-"""Its title, and who provide its fields."""
+"""The title, and the providers of the fields."""
 
 
 class Info:
@@ -75,36 +75,36 @@ class Info:
     def __init__(self) -> None:
         self._providers: dict[str, list[Provider]] = {}
         self._told: frozenset[str] | None = None
-        self.choices: dict[tuple[bytes, ...], list[_Section]] = {}  # what was asked for lately
+        self.choices: dict[tuple[bytes, ...], list[_Section]] = {}  # cache: recent arguments → sections
 
     def add(
         self, section: str, fields: Sources | Provider, first: Callable[[], object] | None = None
     ) -> None:
-        """Whenever the section (named in lower case) is shown, `first` is called, and the fields are told."""
+        """Adds fields to a section (lower-case name). `first` is called each time before they are read."""
         provider = fields if callable(fields) else compiled.Lines(fields, first)
         self._providers.setdefault(section, []).append(provider)
         self.choices.clear()
 
     def tell_only(self, *sections: str) -> None:
-        """The others do not concern this kind of process."""
+        """Shows only these sections; the others do not apply to this kind of process."""
         self._told = frozenset(sections)
         self.choices.clear()
 
     def fields(self, section: str) -> Fields:
-        """The fields of one section, none for one that is not known."""
+        """The fields of one section; empty for an unknown section."""
         for provider in self._providers.get(section, ()):
             yield from provider()
 
     def text(self, wanted: Sequence[bytes]) -> bytes:
-        """The sections of those names, and of `default`, `all` or `everything`; none means `default`.
+        """The text of the named sections, or of `default`, `all` or `everything`; no name means `default`.
 
-        A name that is not known adds nothing.
+        Unknown names are ignored.
         """
         asked = tuple(wanted)
         return compiled.text(self.choices.get(asked) or self.choose(asked))
 
     def choose(self, asked: tuple[bytes, ...]) -> list[_Section]:
-        """The sections of a request whose words are these, for `text` and for the data plane."""
+        """The sections that these arguments select, for `text` and for the data plane."""
         chosen = self._chosen({name.lower() for name in asked} or {b"default"})
         if len(self.choices) >= _CHOICES_MAX:
             self.choices.clear()

@@ -1,7 +1,7 @@
-"""Latency spikes: what took longer than latency-monitor-threshold, by the kind of event.
+"""Latency spikes: events that took longer than latency-monitor-threshold, by kind.
 
-An event keeps its last 160 spikes, one a second: a second one within the same second counts only when it took
-longer. Its worst is remembered besides. While the threshold is 0 nothing is recorded.
+Each kind keeps its last 160 spikes, at most one per second: the longest in that second. It also keeps its
+all-time worst. While the threshold is 0 nothing is recorded.
 
 Events: `command` and `fast-command` (those that COMMAND INFO calls fast), `expire-cycle`, `fork`.
 
@@ -57,17 +57,17 @@ class Latency:
         self.events: dict[bytes, Event] = {}
 
     def add(self, event: bytes, took_ms: float) -> None:
-        """Something took so long; it is recorded when that is a spike."""
+        """Records an event's duration if it is a spike."""
         threshold_ms = self._config[LATENCY_MONITOR_THRESHOLD]
         if threshold_ms and took_ms >= threshold_ms:
             self.events.setdefault(event, Event()).add(int(time.time()), int(took_ms))
 
     def hear(self, _session: Session, command: Command, _argv: list[bytes], elapsed_ns: int) -> None:
-        """A call that may have been slow: see node.observe.commandstats."""
+        """Called for a call that may have been slow: see node.observe.commandstats."""
         self.add(b"fast-command" if command.flags & Flag.FAST else b"command", elapsed_ns // 1_000_000)
 
     def reset(self, names: Iterable[bytes]) -> int:
-        """Forgets events, all when none is named; how many there were."""
+        """Clears the named events, or all if `names` is empty; returns how many were cleared."""
         gone = [name for name in (list(names) or list(self.events)) if self.events.pop(name, None)]
         return len(gone)
 
@@ -90,7 +90,7 @@ class Latency:
         return head + "\n".join(rows) + "\n"
 
     def doctor(self) -> str:
-        """What was seen and what can be done about it, for people."""
+        """A human-readable report of the spikes, with advice."""
         threshold_ms = self._config[LATENCY_MONITOR_THRESHOLD]
         if not self.events:
             if not threshold_ms:

@@ -1,7 +1,7 @@
 """The log of a node, in Redis's line format: `pid:role date time level message`.
 
-Levels, from the least: debug (.), verbose (-), notice (*), warning (#); `nothing` logs none of them. The file
-is opened anew for each line, so that it can be rotated by renaming it. Settings follow the directives
+Levels, from the lowest: debug (.), verbose (-), notice (*), warning (#); `nothing` logs none of them. The
+file is reopened for each line, so that it can be rotated by renaming it. Settings follow the directives
 loglevel, logfile, log-format, log-timestamp-format and syslog-*.
 """
 
@@ -35,9 +35,9 @@ _SYSLOG_LEVELS = (syslog.LOG_DEBUG, syslog.LOG_INFO, syslog.LOG_NOTICE, syslog.L
 class Log:
     """Writes lines of at least the set level.
 
-    `role` tells the letter of the node's role: M primary, S replica, X sentinel; a forked child is C by
-    itself. `now` is the clock, in seconds since 1970. `format` and `timestamp_format` take the words of the
-    directives.
+    `role` returns the letter of the node's role: M primary, S replica, X sentinel. A forked child logs as C
+    automatically. `now` is the clock, in seconds since 1970. `format` and `timestamp_format` take the values
+    of their directives.
     """
 
     def __init__(
@@ -55,12 +55,12 @@ class Log:
         self.to_syslog = False
         self._now = now
         self._pid = os.getpid()
-        self._second = -1  # the second that these texts are of
+        self._second = -1  # the second that the cached texts below are for
         self._second_text = self._second_iso = self._second_zone = ""
 
     @property
     def level(self) -> str:
-        """The least level that is written."""
+        """The lowest level that is written."""
         return LEVELS[self._least]
 
     @level.setter
@@ -69,31 +69,31 @@ class Log:
 
     @property
     def debugs(self) -> bool:
-        """Whether debug lines are written: asked before a costly message is made."""
+        """Whether debug lines are written; check it before building an expensive message."""
         return self._least == _DEBUG
 
     @property
     def verboses(self) -> bool:
-        """Whether verbose lines are written: asked before a message that is not needed otherwise."""
+        """Whether verbose lines are written; check it before building a message only for the log."""
         return self._least <= _VERBOSE
 
     def debug(self, message: str) -> None:
-        """What only a developer wants to know."""
+        """Details that only a developer needs."""
         if self._least <= _DEBUG:
             self._line(_DEBUG, message)
 
     def verbose(self, message: str) -> None:
-        """What happens all the time: clients that come and go."""
+        """Frequent events, such as clients connecting and disconnecting."""
         if self._least <= _VERBOSE:
             self._line(_VERBOSE, message)
 
     def notice(self, message: str) -> None:
-        """What happens seldom and changes something."""
+        """Rare events that change something."""
         if self._least <= _NOTICE:
             self._line(_NOTICE, message)
 
     def warning(self, message: str) -> None:
-        """What somebody should look at."""
+        """Events that need an operator's attention."""
         if self._least <= _WARNING:
             self._line(_WARNING, message)
 
@@ -103,7 +103,7 @@ class Log:
             self._write(text)
 
     def after_daemonizing(self) -> None:
-        """This process is the node from now on, not a child of it."""
+        """Makes this process log as the node, not as a child of it."""
         self._pid = os.getpid()
 
     def _line(self, level: int, message: str) -> None:

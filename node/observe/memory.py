@@ -1,22 +1,22 @@
-"""How much memory the data take, from the books of the allocators and of the kernel.
+"""Measures the memory used by data, from the statistics of the allocators and the kernel.
 
-Eviction needs a figure that falls as soon as a key is removed. Resident pages do not: the allocators keep
-what is freed, and a server that evicted until its pages went back to the system would empty its store.
-Estimates per key that every command keeps up to date would do, but each write would pay for them and they
-would drift. So `used_memory` comes from what the allocators have handed out and not got back. Keys of the
-engine have one of their own (`node.engine.memory`). Objects up to 512 bytes come from
-Python's, which tells its totals to a C stream only (we give it one in memory), all else from the C library:
-`mallinfo2` tells it, before glibc 2.33 `malloc_info`. Other libraries (musl) tell nothing; there we take the
-process' private pages, less what the other allocators hold in reserve.
+Eviction needs a figure that falls as soon as a key is removed. Resident pages do not: allocators keep freed
+memory, and a server that evicted until its pages went back to the system would empty its store. Per-key
+estimates updated by every command would work, but each write would pay for them and they would drift. So
+`used_memory` is based on the bytes that are currently allocated. The engine's keys have their own allocator
+(`node.engine.memory`). Objects up to 512 bytes come from Python's allocator, which writes its totals only to
+a C stream (we give it an in-memory one). Everything else comes from the C library, which reports through
+`mallinfo2`, or `malloc_info` before glibc 2.33. Other C libraries (musl) report nothing; there we take the
+process's private pages, minus the other allocators' reserves.
 
-Not counted is what is there without any data: the interpreter, its libraries and the node's own tables, some
-27 MB, and what Lua holds, most of which is garbage. Counted, they would make a small `maxmemory` refuse every
-write, and one script evict keys. `used_memory_rss` is all that the kernel counts.
+We do not count memory that is there without any data (the interpreter, its libraries and the node's own
+tables, about 27 MB), nor Lua's memory, which is mostly garbage. Otherwise a small `maxmemory` would refuse
+every write, and a single script would evict keys. `used_memory_rss` is everything that the kernel counts.
 
-No figure is free. Python's allocator looks at each of its pools (16 KB) and the C library at each free
-chunk: a few tens of microseconds for a small process, some milliseconds a gigabyte. Who asks often therefore
-says which share of the time the answer may cost (`MemoryWatch.look`), and asks first for
-`MemoryWatch.most_bytes`, 10 microseconds whatever the size: what is used is not more than that.
+Measuring is not free. Python's allocator walks each of its pools (16 KB) and the C library each free chunk:
+a few tens of microseconds for a small process, some milliseconds per gigabyte. So frequent callers specify
+what share of the time a measurement may take (`MemoryWatch.look`). They first check `MemoryWatch.most_bytes`,
+an upper bound that takes 10 microseconds at any size.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from node.engine import memory
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _UNTOUCHED_BYTES = (
     8 << 20
-)  # at most, of buffers that were handed out and in no page yet, as nobody wrote there
+)  # upper bound for allocated buffers that have no pages yet because they were never written
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
-_OWN_PAGES_FROM_BYTES = 8 << 20  # of a value that gets pages of its own, and returns them
+_OWN_PAGES_FROM_BYTES = 8 << 20  # from this size a value gets its own pages, returned when it is freed
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
 _IN_ARENAS = re.compile(rb"bytes/arena += +([0-9,]+)")
@@ -49,11 +49,11 @@ _GLANCE_S = 0.1
 class Usage(NamedTuple):
     used_bytes: int
     resident_bytes: int
-    private_bytes: int = 0  # of the resident: those that are shared with nobody
+    private_bytes: int = 0  # the resident bytes that are not shared with other processes
 
 
 class _Mallinfo(ctypes.Structure):
-    """struct mallinfo2; `uordblks` are bytes in use in heaps, `hblkhd` those in mappings of their own."""
+    """struct mallinfo2; `uordblks` are bytes in use in heaps, `hblkhd` those in separate mappings."""
 
     _fields_ = [
         (name, ctypes.c_size_t)
@@ -63,7 +63,7 @@ class _Mallinfo(ctypes.Structure):
 
 
 class _PythonAllocator:
-    """The functions of Python's allocator, and of streams in memory. Raises AttributeError without them."""
+    """Bindings to Python's allocator and to in-memory C streams. Raises AttributeError if unavailable."""
 
     def __init__(self, library: ctypes.CDLL) -> None:
         self._tell = ctypes.pythonapi["_PyObject_DebugMallocStats"]
@@ -89,11 +89,11 @@ class _PythonAllocator:
             self._free(text)
 
     def text(self) -> bytes:
-        """What Python's allocator tells of itself: a table of its size classes, and totals."""
+        """The statistics of Python's allocator: a table of its size classes, and totals."""
         return self.written(self._tell)
 
     def in_use(self) -> tuple[int, int]:
-        """Bytes handed out, and bytes held in all."""
+        """Bytes allocated, and total bytes held."""
         text = self.text()
         return _amount_in(_IN_BLOCKS, text), _amount_in(_IN_ARENAS, text)
 
@@ -104,7 +104,7 @@ def _amount_in(pattern: re.Pattern[bytes], text: bytes) -> int:
 
 
 def heap_by_mallinfo2(library: ctypes.CDLL) -> Callable[[], int]:
-    """Tells how many bytes the C library has handed out. Raises AttributeError before glibc 2.33."""
+    """A function that returns the C library's allocated bytes. Raises AttributeError before glibc 2.33."""
     mallinfo = library["mallinfo2"]
     mallinfo.restype = _Mallinfo
 
@@ -118,7 +118,7 @@ def heap_by_mallinfo2(library: ctypes.CDLL) -> Callable[[], int]:
 def heap_by_malloc_info(
     library: ctypes.CDLL, written: Callable[[Callable[[int], object]], bytes]
 ) -> Callable[[], int]:
-    """The same from the XML that every glibc writes. Raises AttributeError with other libraries."""
+    """Like `heap_by_mallinfo2`, from the XML that any glibc writes. Raises AttributeError without glibc."""
     malloc_info = library["malloc_info"]
     malloc_info.argtypes = [ctypes.c_int, ctypes.c_void_p]
 
@@ -132,7 +132,7 @@ def heap_by_malloc_info(
 
 
 def _find_allocators() -> tuple[_PythonAllocator | None, Callable[[], int] | None]:
-    """Python's allocator, and what tells of the C library's; None for what is not to be had."""
+    """Python's allocator, and a function that measures the C library's heap; each None if unavailable."""
     library = ctypes.CDLL(None)
     try:
         python = _PythonAllocator(library)
@@ -150,17 +150,17 @@ _PYTHON, _HEAP_BYTES = _find_allocators()
 
 
 def small_objects() -> tuple[int, int]:
-    """Bytes that Python's allocator has handed out, and holds in all."""
+    """Bytes allocated from Python's allocator, and total bytes that it holds."""
     return (0, 0) if _PYTHON is None else _PYTHON.in_use()
 
 
 def usage() -> Usage:
-    """What the process takes now, as exactly as it can be told."""
+    """The process's current memory use, as exactly as it can be measured."""
     return _usage(small_objects(), _pages())
 
 
 def _usage(objects: tuple[int, int], pages: tuple[int, int]) -> Usage:
-    """The same with what `small_objects` and `_pages` have told."""
+    """Like `usage`, from given results of `small_objects` and `_pages`."""
     private, resident = pages
     if _PYTHON is None:
         return Usage(private, resident, private)
@@ -174,13 +174,13 @@ def _usage(objects: tuple[int, int], pages: tuple[int, int]) -> Usage:
 
 
 def private_bytes() -> int:
-    """Resident memory that is not shared with others: at least what is in use."""
+    """Resident memory that is not shared with other processes; never less than the memory in use."""
     return _pages()[0]
 
 
 def _pages() -> tuple[int, int]:
     """Private and all resident memory, in bytes."""
-    statm = os.open("/proc/self/statm", os.O_RDONLY)  # `open` would make nine system calls of three
+    statm = os.open("/proc/self/statm", os.O_RDONLY)  # `open` would take nine system calls, not three
     try:
         _, resident, shared, *_ = os.read(statm, 256).split()
     finally:
@@ -189,7 +189,7 @@ def _pages() -> tuple[int, int]:
 
 
 def statistics() -> str:
-    """MEMORY MALLOC-STATS: what the allocators tell, for people."""
+    """MEMORY MALLOC-STATS: the allocators' statistics, as human-readable text."""
     if _PYTHON is None:
         return "The allocators of this platform tell nothing"
     heap = "which does not tell" if _HEAP_BYTES is None else f"{_HEAP_BYTES()} bytes"
@@ -206,8 +206,8 @@ def purge() -> None:
 
 
 def keep_for_large_values() -> None:
-    """Has the C library keep some memory at hand. Left to itself, it returns what a large value has freed,
-    and the next one gets new pages, filled with zeros: that costs more than all else about such a command.
+    """Makes the C library keep some freed memory. By default it returns a large value's pages to the system,
+    and the next large value gets new zero-filled pages, which costs more than the rest of such a command.
     """
     choose = getattr(ctypes.CDLL(None), "mallopt", None)
     if choose is not None:
@@ -222,9 +222,9 @@ def total_bytes() -> int:
 
 
 class MemoryWatch:
-    """Tells what the data take: `used_bytes` of its answers leaves out `beside_bytes`, the program and what
-    `scripts_bytes` says of Lua. Remembers the most there was at any look, and what a look costs. `changes`
-    counts those to keys.
+    """Measures the memory used by data. `used_bytes` in its results excludes `beside_bytes`: the program, and
+    Lua's memory as reported by `scripts_bytes`. Keeps the peak of all measurements, and what one costs.
+    `changes` returns the number of changes to keys so far.
 
     Until `started` is called the program counts as data.
     """
@@ -234,42 +234,42 @@ class MemoryWatch:
     def __init__(self, scripts_bytes: Callable[[], int], changes: Callable[[], int]) -> None:
         self._scripts_bytes = scripts_bytes
         self._changes = changes
-        self._glanced = (0, -1.0)  # how many changes there were at the last glance, and when it was
+        self._glanced = (0, -1.0)  # the change count and time at the last `glance`
         self._program_bytes = 0
-        self.cost_s = 0.0  # of the last look, in time of the processor: a busy machine makes none dearer
+        self.cost_s = 0.0  # CPU time of the last measurement, so that a busy machine does not inflate it
         self._looked_s = 0.0
         self._last = Usage(0, 0)
         self._objects = self._pages = (0, 0)
         self.peak_bytes = self.peak_s = 0
 
     def started(self) -> None:
-        """Everything is set up, and no data is there yet: what is used now is the program."""
+        """Call after setup and before loading data: the memory used at this point counts as the program."""
         self._program_bytes, resident_bytes, _ = self._measure()
         self._last = Usage(0, resident_bytes)
         self.peak_bytes = 0
 
     @property
     def beside_bytes(self) -> int:
-        """What is in use and no data."""
+        """Memory in use that is not data."""
         return self._program_bytes + self._scripts_bytes()
 
     def most_bytes(self) -> int:
-        """More than this is not used."""
+        """An upper bound on the memory used."""
         return private_bytes() + _UNTOUCHED_BYTES - self.beside_bytes
 
     def sample(self) -> None:
-        """Called by the cron, so that a peak between two looks is seen."""
+        """Called by the cron, so that a peak between two other measurements is seen."""
         self.look(self.SAMPLE_SHARE)
 
     def look(self, share: float = 1.0) -> Usage:
-        """What is used; the answer of last time when a new one would cost more than `share` of the time."""
+        """Measures usage; returns the last result if measuring would take more than `share` of the time."""
         if share < 1 and time.monotonic() - self._looked_s < self.cost_s / share:
             return self._last
         return self._note(self._measure())
 
     def glance(self) -> Usage:
-        """What is used, for those who only show it. Of the last tenth of a second are the pages, Python's own
-        small objects, which are not data, and while no key has changed, all of it.
+        """Usage for display only. The page counts and Python's small objects, which are not data, may be up
+        to a tenth of a second old. So may the whole result if no key has changed.
         """
         now_s, changes = time.monotonic(), self._changes()
         before, since_s = self._glanced
@@ -287,7 +287,7 @@ class MemoryWatch:
         return now
 
     def _measure(self) -> Usage:
-        """All of the process, program included."""
+        """The usage of the whole process, including the program."""
         begin_s = time.thread_time()
         process = usage()
         self.cost_s = time.thread_time() - begin_s
@@ -297,7 +297,7 @@ class MemoryWatch:
 
 @lru_cache(maxsize=64)
 def human(size_bytes: int) -> str:
-    """As INFO prints amounts for people: `512B`, `1.50K`, `3.20M`, …"""
+    """A human-readable amount as in INFO: `512B`, `1.50K`, `3.20M`, …"""
     if size_bytes < 1024:
         return f"{size_bytes}B"
     amount = float(size_bytes)

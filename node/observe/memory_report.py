@@ -1,4 +1,4 @@
-"""Where the memory of a node goes: the figures of MEMORY STATS, and what MEMORY DOCTOR makes of them.
+"""Where a node's memory goes: the figures of MEMORY STATS, and the advice of MEMORY DOCTOR.
 
 Source: https://redis.io/commands/memory-stats/, https://redis.io/commands/memory-doctor/; the thresholds are
 Redis's.
@@ -15,7 +15,7 @@ from node.keyspace.sizes import deadlines_bytes, table_bytes
 from node.observe.memory import MemoryWatch
 from node.session.session import Session
 
-_WORTH_LOOKING_BYTES = 5 << 20  # of data; below this ratios say nothing
+_WORTH_LOOKING_BYTES = 5 << 20  # with less data than this, ratios are meaningless
 _PEAK_RATIO = 1.5
 _FRAGMENTATION_RATIO = 1.4
 _FRAGMENTATION_BYTES = 10 << 20
@@ -30,7 +30,7 @@ class DatabaseTables(NamedTuple):
 
 
 class Figures(NamedTuple):
-    """Bytes, but for `keys`."""
+    """All in bytes, except `keys`."""
 
     peak: int
     used: int

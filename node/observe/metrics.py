@@ -1,8 +1,7 @@
-"""What INFO, SLOWLOG and LATENCY tell, as metrics for Prometheus.
+"""The figures of INFO, SLOWLOG and LATENCY as Prometheus metrics.
 
-Names and labels are those of the exporter that most dashboards are made for (redis_exporter), so they work
-here; a figure that INFO does not have is not a metric. All is collected when it is asked for: nobody pays for
-metrics that nobody fetches.
+Names and labels follow redis_exporter, so the many dashboards built for it work here. A figure that INFO
+lacks has no metric. Everything is collected on request, so metrics cost nothing unless they are fetched.
 
 Source: https://github.com/oliver006/redis_exporter (names), https://prometheus.io/docs/practices/naming/
 """
@@ -85,7 +84,7 @@ _CLUSTER = (
     "state", "slots_assigned", "slots_ok", "slots_pfail", "slots_fail", "known_nodes", "size",
     "current_epoch", "my_epoch",
 )  # fmt: skip
-"""Of CLUSTER INFO, under the same names."""
+"""Fields of CLUSTER INFO, exported under the same names."""
 _COUNTERS = {
     "total_connections_received": "connections_received",
     "total_commands_processed": "commands_processed",
@@ -108,7 +107,7 @@ _INSTANCE = ("role", "redis_version", "redis_mode", "os", "maxmemory_policy", "t
 
 
 class NodeMetrics:
-    """Collects the metrics of one node. `cluster` is what CLUSTER INFO tells; nothing without a cluster."""
+    """Collects the metrics of one node. `cluster` returns CLUSTER INFO's fields; empty without a cluster."""
 
     def __init__(
         self,
@@ -125,7 +124,7 @@ class NodeMetrics:
         self._latency = latency
 
     def pieces(self) -> Iterator[str]:
-        """The page, piece by piece: others may be served in between."""
+        """The page in pieces, so that clients can be served in between."""
         fields: dict[str, object] = {}
         for section in _SECTIONS:
             fields.update(self._info.fields(section))

@@ -1,8 +1,8 @@
-"""The metrics endpoint: GET /metrics, over HTTP/1.1, one request a connection.
+"""The metrics endpoint: GET /metrics over HTTP/1.1, one request per connection.
 
-It runs beside the reactor, as an ordinary task of trio. Who connects is not asked for a password, so
-metrics-bind is this machine alone unless somebody says otherwise. A client gets `TIMEOUT_S`, a request of
-`REQUEST_BYTES`, and one of `CLIENTS_MAX` places; what is too much is turned away.
+It runs beside the reactor, as an ordinary trio task. There is no authentication, so metrics-bind defaults to
+localhost. A client gets `TIMEOUT_S` seconds, a request of `REQUEST_BYTES`, and one of `CLIENTS_MAX`
+connections; anything beyond that is refused.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _PLAIN = b"text/plain; charset=utf-8"
 
 
 async def serve_metrics(sockets: list[socket.socket], pieces: Callable[[], Iterator[str]]) -> None:
-    """The task: serves the page that `pieces` makes on these listening sockets; runs until cancelled."""
+    """Serves the page built by `pieces` on these listening sockets; runs until cancelled."""
     places = trio.CapacityLimiter(CLIENTS_MAX)
 
     async def serve(stream: trio.SocketStream) -> None:

@@ -1,8 +1,8 @@
-"""MONITOR: clients that are told each command that ran, and when, where and by whom.
+"""MONITOR: streams each command that ran to monitoring clients, with its time, database and client.
 
-A command is told when it has run (what it did to the session shows: SELECT tells the new database), so EXEC
-comes behind what it ran; a script is told before what it runs. Administrative commands are not told, and no
-secret is. While nobody monitors, nobody comes here; while somebody does, no request goes the fast path.
+A command is reported after it has run, so its effect on the session shows (SELECT appears with the new
+database) and EXEC comes after its commands. A script is reported before its commands. Administrative commands
+and secrets are never reported. Without monitors this code is not called; with any, the fast path is off.
 
 Source: https://redis.io/commands/monitor/
 """
@@ -20,8 +20,8 @@ from node.session.session import Session
 
 
 class Monitors:
-    """Who monitors. `on_change` is told whether anybody does; `in_script` says whether a script runs in a
-    session's name.
+    """The monitoring clients. `on_change` is called with whether there are any; `in_script` says whether a
+    session is running a script.
     """
 
     def __init__(
@@ -30,7 +30,7 @@ class Monitors:
         on_change: Callable[[bool], None],
         in_script: Callable[[Session], bool],
     ) -> None:
-        """`send` queues a line for a session, behind the reply to a command of its own."""
+        """`send` queues a line for a session, after the reply to the session's own command."""
         self._send = send
         self._sessions: dict[int, Session] = {}
         self._on_change = on_change
@@ -46,7 +46,7 @@ class Monitors:
         self._on_change(True)
 
     def remove(self, session: Session) -> None:
-        """Also for one that does not monitor, or has ended."""
+        """Also safe for a session that does not monitor or has closed."""
         if not session.monitors:
             return
         session.monitors = False

@@ -1,5 +1,5 @@
-"""Fields of INFO about what this server has never done, since it works in another way: their values are a
-fact, and tools that expect the fields find them. Who builds one of these things takes its fields away from
+"""INFO fields for features that this server does not have because it works differently. Their value of 0 is
+accurate, and tools that expect the fields find them. If you implement such a feature, remove its fields from
 here.
 
 The reasons are in docs/compatibility.md.
@@ -26,6 +26,6 @@ _FIELDS = {
 
 
 def add_never(info: Info) -> None:
-    """Adds them to their sections, behind what is told there."""
+    """Appends the fields to their sections."""
     for section, names in _FIELDS.items():
         info.add(section, dict.fromkeys(names.split(), 0))

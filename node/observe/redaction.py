@@ -1,6 +1,6 @@
-"""Requests as others may see them, in MONITOR and SLOWLOG: without passwords.
+"""Removes passwords from requests before MONITOR and SLOWLOG show them.
 
-Which words are secret, each command says here; whoever shows requests shows `redacted` ones.
+This module defines which arguments of each command are secret. Code that shows requests must use `redacted`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ HIDDEN = b"(redacted)"
 
 
 def redacted(command: Command, argv: list[bytes]) -> list[bytes]:
-    """The request, or a copy with `(redacted)` for what is secret in it."""
+    """The request, or a copy with its secret arguments replaced by `(redacted)`."""
     find = _SECRETS.get(command.name)
     if find is None:
         return argv

@@ -1,4 +1,4 @@
-"""The sections of INFO that need no service: what the process, its clients and its keys have to tell."""
+"""The sections of INFO that need no service: those on the process, its clients and its keys."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _PROGRAM = {
     "redis_version": REDIS_VERSION,
     "server_name": "shoal",
     "valkey_version": VALKEY_VERSION,
-    "valkey_release_stage": "ga",  # of that version
+    "valkey_release_stage": "ga",  # of that Valkey version
     "shoal_version": SHOAL_VERSION,
     "shoal_data_plane": "compiled",
     "redis_git_sha1": "00000000",
@@ -46,15 +46,15 @@ _PLATFORM = {
     "arch_bits": 64 if sys.maxsize > 2**32 else 32,
     "monotonic_clock": "POSIX clock_gettime",
     "multiplexing_api": "epoll",
-    "atomicvar_api": "atomic-builtin",  # of the I/O threads: node.compiled.io_threads
+    "atomicvar_api": "atomic-builtin",  # used by the I/O threads: node.compiled.io_threads
     "python_version": platform.python_version(),
     **({} if _COMPILER is None else {"gcc_version": _COMPILER[1]}),
 }
 
 
 class Observed(NamedTuple):
-    """What the sections tell of. `blocked` are the sessions that wait, by id; `backlog_bytes` tells what the
-    replication backlog takes.
+    """The sources of the sections. `blocked` are the blocked sessions, by id; `backlog_bytes` returns the
+    size of the replication backlog.
     """
 
     config: Config
@@ -70,7 +70,7 @@ class Observed(NamedTuple):
 
 
 def add_sections(info: Info, observed: Observed) -> None:
-    """Registers all of them."""
+    """Registers all of these sections."""
     info.add("server", _server(observed.config, observed.identity))
     info.add("server", lambda: _times(observed.identity.started_s))
     info.add("server", lambda: _listening(observed.config))
@@ -90,7 +90,7 @@ def add_sections(info: Info, observed: Observed) -> None:
 
 @cache
 def _build_id() -> str:
-    """Tells one build of the engine from another."""
+    """Distinguishes one build of the engine from another."""
     names = sorted(name for name in sys.modules if name.startswith("node.engine."))
     times = [os.stat(sys.modules[name].__file__ or "").st_mtime_ns for name in names]
     return f"{zlib.crc32(repr(times).encode()):08x}"
@@ -180,15 +180,15 @@ def _memory(observed: Observed) -> Fields:
     )
 
 
-@lru_cache(maxsize=4)  # between two writes they are the same
+@lru_cache(maxsize=4)  # the arguments stay the same between two writes
 def _memory_fields(
     now: Usage, beside: int, peak: int, peak_s: int, clients: Buffers, backlog: int, limit: int, policy: str
 ) -> Fields:
     used, resident = now.used_bytes, now.resident_bytes
     allocated = used + beside
     overhead = min(used, clients.client_output + clients.replica_output + backlog)
-    # Of the whole process, its program included. What the allocators hold are the pages that are ours alone;
-    # the rest are files of the program and of libraries.
+    # These cover the whole process, including the program. The allocators hold our private pages; the other
+    # pages are mapped files of the program and its libraries.
     held = max(allocated, now.private_bytes)
     whole = max(resident, held)
     return [
@@ -201,7 +201,7 @@ def _memory_fields(
         ("used_memory_peak_time", peak_s),
         ("used_memory_peak_perc", f"{100 * used / max(1, peak):.2f}%"),
         ("used_memory_overhead", overhead),
-        ("used_memory_startup", 0),  # counted from there: node.observe.memory
+        ("used_memory_startup", 0),  # used_memory already excludes it: node.observe.memory
         ("used_memory_dataset", used - overhead),
         ("used_memory_dataset_perc", f"{min(100.0, 100 * (used - overhead) / max(1, used)):.2f}%"),
         ("allocator_allocated", allocated),

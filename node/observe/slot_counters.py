@@ -1,8 +1,8 @@
 """What each slot costs: commands, their time, and the bytes of requests and replies.
 
-Counted only while cluster-slot-stats-enabled is yes. Then nothing takes the dispatcher's fast path and the
-full path runs commands through `counted`; otherwise nobody knows that this is here. A transaction is counted
-as one command with all that it does; a command that waits is counted when it is asked, not when it is served.
+Counted only while cluster-slot-stats-enabled is yes. Then the dispatcher's fast path is off and the full path
+runs commands through `counted`; otherwise this module costs nothing. A transaction counts as one command,
+including all its work. A blocking command is counted when it is issued, not when it is served.
 
 Source: https://valkey.io/commands/cluster-slot-stats/; `operations` is our own.
 """
@@ -19,7 +19,7 @@ from node.resp.request import wire_length
 from node.session.session import Session
 
 Run = Callable[[Session, Command, list[bytes]], bytes | None]
-"""Runs a command that has passed the gates; None when the reply does not come now."""
+"""Runs a command that has passed the gates; returns None if the reply comes later."""
 
 COUNTED = ("cpu-usec", "network-bytes-in", "network-bytes-out", "operations")
 
@@ -27,14 +27,14 @@ _MULTI_BYTES = 15
 
 
 class SlotCounters:
-    """One per node. `totals` is None while nothing is counted, else an array of a number by slot each."""
+    """One per node. `totals` has an array per metric, indexed by slot; it is None while counting is off."""
 
     def __init__(self, now_ns: Callable[[], int] = time.perf_counter_ns) -> None:
         self._now_ns = now_ns
         self.totals: dict[str, array[int]] | None = None
 
     def enable(self, enabled: bool) -> None:
-        """Counting begins at 0."""
+        """Counting starts from 0."""
         self.totals = {name: array("Q", bytes(8 * SLOT_COUNT)) for name in COUNTED} if enabled else None
 
     def reset(self) -> None:
@@ -42,14 +42,14 @@ class SlotCounters:
         self.enable(self.totals is not None)
 
     def forget(self, served: Callable[[int], bool]) -> None:
-        """Slots that are another node's now are counted anew should they come back."""
+        """Zeroes the counters of slots that have moved away, so that they start afresh if they return."""
         for counts in (self.totals or {}).values():
             for slot, count in enumerate(counts):
                 if count and not served(slot):
                     counts[slot] = 0
 
     def counted(self, run: Run) -> Run:
-        """`run`, counting what it runs."""
+        """Wraps `run` so that its commands are counted."""
 
         def run_counted(session: Session, command: Command, argv: list[bytes]) -> bytes | None:
             totals = self.totals
@@ -69,7 +69,7 @@ class SlotCounters:
 
 
 def _subject(session: Session, command: Command, argv: list[bytes]) -> tuple[int | None, int]:
-    """The slot a request concerns, None for none, and its size on the wire."""
+    """The request's slot (None if it has no keys), and its size on the wire."""
     size = wire_length([argv])
     queue = session.queue
     if queue is not None and command.name == b"EXEC":

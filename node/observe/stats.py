@@ -15,7 +15,7 @@ SAMPLES = 16
 class Rate:
     """A counter's rate per second: the mean of the last sixteen samples, as Redis's instantaneous metrics.
 
-    A sample stands for a tenth of a second. One that comes after a longer time counts as several.
+    A sample represents a tenth of a second. A sample taken after a longer gap counts as several.
     """
 
     __slots__ = ("_last", "_last_s", "_samples", "per_second", "whole")
@@ -25,7 +25,7 @@ class Rate:
         self._last = 0
         self._last_s = time.monotonic()
         self.per_second = 0.0
-        self.whole = 0  # the same, rounded
+        self.whole = 0  # `per_second`, rounded
 
     def sample(self, total: int) -> None:
         now_s = time.monotonic()
@@ -85,7 +85,7 @@ class Stats(Counters):
         self.replication_input_rate = Rate()
         self.replication_output_rate = Rate()
         self.turn_rate = Rate()
-        self.turn_time_rate = Rate()  # of nanoseconds
+        self.turn_time_rate = Rate()  # nanoseconds per second
         self.reset()
 
     def reset(self) -> None:
@@ -120,7 +120,7 @@ class Stats(Counters):
             self.errors[code] += 1
 
     def sample(self) -> None:
-        """Called by the cron, every 100 ms while something happens, and before rates are told."""
+        """Called by the cron every 100 ms while the node is active, and before rates are reported."""
         now_s = time.monotonic()
         if now_s - self.sampled_s < SAMPLE_S / 2:
             return
