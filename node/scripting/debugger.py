@@ -1,11 +1,11 @@
-"""SCRIPT DEBUG: the client's next EVAL runs in a forked child, which the client steers (`stepping.py`).
+"""SCRIPT DEBUG: the client's next EVAL runs in a forked child, which the client controls (`stepping.py`).
 
-The node goes on serving meanwhile, and passes requests and replies between the two. The connection ends with
-the script, and the child with the connection.
+The node keeps serving meanwhile, and relays requests and replies between the two. The connection closes when
+the script ends, and the child ends when the connection closes.
 
-With YES, what the script changes ends with the child. With SYNC, other clients' writes wait from the fork on,
-and at the end the node runs as one unit what the child would have told its replicas. Redis stops altogether
-for SYNC, and a primary of a cluster loses its slots by that.
+With YES, the script's changes are discarded with the child. With SYNC, other clients' writes are held from
+the fork on. At the end the node runs, as one unit, the commands that the child would have propagated. Redis
+stops completely for SYNC, which makes a cluster primary lose its slots.
 
 The child sends arrays of strings: `stop` and a reply; `change`, a database and a command; `end`, the last
 lines and the script's reply.
@@ -38,7 +38,7 @@ from node.scripting.stepping import Stepping
 from node.session.session import Session
 
 CHILDREN_MAX = 8
-_WAITING_MAX = 64  # requests that a client has sent ahead
+_WAITING_MAX = 64  # requests that a client may pipeline
 _READ_BYTES = 64 * 1024
 _ENDED = b"*1\r\n+<endsession>\r\n"
 _NOT_KEPT = b"ERR The script's changes were not kept, since this node takes no writes now"
@@ -48,18 +48,18 @@ NewInterpreter = Callable[[Stepping], Interpreter]
 
 
 class DebuggerDeps(NamedTuple):
-    """What it needs of the rest of the node: see node.app.wire_scripting."""
+    """What the debugger needs from the rest of the node: see node.app.wire_scripting."""
 
     fork: Callable[[], int]
-    tell_only: Callable[[Callable[[int, list[bytes]], None]], None]  # in the child: who hears of changes
-    hold_writes: Callable[[bool], None]  # of other clients
+    tell_only: Callable[[Callable[[int, list[bytes]], None]], None]  # in the child: sets the only change sink
+    hold_writes: Callable[[bool], None]  # holds or releases other clients' writes
     may_write: Callable[[], bool]  # whether nothing else holds writes back
     now_ms: Callable[[], int]
     settle: Callable[[], None]
 
 
 class _Debugged:
-    """A script on its way. `keeps`: its changes are to stay."""
+    """A script being debugged. `keeps`: whether its changes are to be kept."""
 
     def __init__(self, run: Run, key_count: int, keeps: bool) -> None:
         self.run = run
@@ -69,7 +69,7 @@ class _Debugged:
         self._put, self.requests = trio.open_memory_channel[list[bytes]](_WAITING_MAX)
 
     def take(self, argv: list[bytes]) -> bool:
-        """A request of its client."""
+        """Queues a request from the debugging client."""
         try:
             self._put.send_nowait(argv)
         except trio.WouldBlock:
@@ -103,7 +103,7 @@ class Debugger:
             self._keeping.add(session.id)
 
     def forget(self, session: Session) -> None:
-        """It wants no debugger, or has gone."""
+        """Called when the session turns debugging off or has closed."""
         self.wanted.discard(session.id)
         self._keeping.discard(session.id)
         if debugged := self._debugged.get(session.id):
@@ -157,7 +157,7 @@ class Debugger:
                 await trio.to_thread.run_sync(os.waitpid, pid, 0)
 
     async def _relay(self, debugged: _Debugged, stream: trio.SocketStream) -> bytes:
-        """Until the script has ended; returns what its client is told last."""
+        """Relays until the script has ended; returns the last output for its client."""
         reader = hiredis.Reader()
         changes: list[Change] = []
         with suppress(trio.BrokenResourceError):
@@ -175,7 +175,7 @@ class Debugger:
         return _ENDED + error(b"ERR The process that ran the script has ended")
 
     def _keep(self, debugged: _Debugged, changes: list[Change]) -> bytes | None:
-        """Makes the child's changes here; the error, if one is refused."""
+        """Applies the child's changes to this node; returns the error if one is refused."""
         if not changes:
             return None
         if not self.deps.may_write():

@@ -1,16 +1,16 @@
-"""Lua 5.1 in a box: compiles and runs scripts that nobody trusts.
+"""A Lua 5.1 sandbox: compiles and runs untrusted scripts.
 
-What a script can see is made in Lua (`lua/sandbox.lua`) of parts that are compiled (`node.compiled.lua`),
-which also run scripts and their commands. Lupa brings Lua, and serves what is rare: compiling, and functions
-such as `redis.log`. There strings, numbers, booleans and None cross, and nothing else: no Python object has a
-name in Lua, and no exception passes through it (`Interpreter._safe`).
+A script's environment is built in Lua (`lua/sandbox.lua`) from compiled parts (`node.compiled.lua`), which
+also run scripts and their commands. Lupa provides Lua and handles the rare operations: compiling, and
+functions such as `redis.log`. Only strings, numbers, booleans and None cross that boundary. No Python object
+is reachable by name in Lua, and no exception passes through Lua (`Interpreter._safe`).
 
-lupa has no protection around its own use of Lua's stack: an allocation that fails there ends the process.
-So every value that goes in by lupa is measured first (`Interpreter._fits`): one that does not fit is refused
-with None, which takes no memory, and the sandbox raises.
+Lupa does not protect its own use of Lua's stack: a failed allocation there ends the process. So every value
+passed in through lupa is measured first (`Interpreter._fits`). A value that does not fit is replaced by None,
+which takes no memory, and the sandbox raises an error.
 
-An error that leaves the sandbox nevertheless (memory ran out between two protected calls) makes the
-interpreter `broken`; whoever owns it takes a new one.
+If an error escapes the sandbox anyway (memory ran out between two protected calls), the interpreter becomes
+`broken` and its owner creates a new one.
 """
 
 from __future__ import annotations
@@ -28,24 +28,24 @@ from node.compiled.lua import api
 from node.compiled.lua.bridge import Bridge, Commands
 
 MEMORY_LIMIT_BYTES = 256 * 1024 * 1024
-_ROOM_BYTES = MEMORY_LIMIT_BYTES - 1024 * 1024  # for values that go in; the rest is Lua's own
+_ROOM_BYTES = MEMORY_LIMIT_BYTES - 1024 * 1024  # the limit for values passed in; the rest is for Lua itself
 _NO_LIBRARY = -1
 _LUA = Path(__file__).with_name("lua")
-_ALLOWED = {False: 0, True: 1, None: 2}  # as sandbox.lua takes the answer of `may_call`
+_ALLOWED = {False: 0, True: 1, None: 2}  # the result of `may_call`, as sandbox.lua expects it
 _HIDDEN = b"ERR Scripts cannot run: this build of lupa does not export %b. Install lupa from PyPI"
 
 
 class Surroundings(Protocol):
-    """What scripts reach of the node, beside its commands."""
+    """The parts of the node that scripts can reach, apart from its commands."""
 
     def tick(self) -> bytes | None:
-        """Asked again and again while a script runs: the error with which it shall end, None to go on."""
+        """Polled while a script runs; returns the error to abort it with, or None to continue."""
 
     def log(self, level: int, text: bytes) -> None:
         """redis.log: levels 0 (debug) to 3 (warning)."""
 
     def may_call(self, argv: list[bytes]) -> bool | None:
-        """redis.acl_check_cmd: whether the user may; None when there is no such command."""
+        """redis.acl_check_cmd: whether the user may run the command; None if there is no such command."""
 
     def set_repl(self, flags: int) -> None:
         """redis.set_repl: 1 for the AOF, 2 for replicas."""
@@ -55,12 +55,12 @@ class Surroundings(Protocol):
 
 
 class ScriptMemoryError(Exception):
-    """A script and its words take more memory than there is for Lua."""
+    """A script and its arguments need more memory than Lua may use."""
 
 
 class Interpreter:
-    """One state of Lua. `sha1hex` and `knows_flags` are pure functions that scripts need; `debugger` is what
-    lua/debugger.lua asks.
+    """One Lua state. `sha1hex` and `knows_flags` are pure functions that scripts need; `debugger` is the
+    callback for lua/debugger.lua.
     """
 
     __slots__ = (
@@ -82,11 +82,11 @@ class Interpreter:
         knows_flags: Callable[[bytes], bool],
         debugger: Callable[[bytes, bytes], bytes | bool] | None = None,
     ) -> None:
-        """Raises CommandError with a lupa that hides Lua's functions."""
+        """Raises CommandError if this build of lupa does not export Lua's functions."""
         if lacking := api.find(lua51.__file__.encode()):
             raise CommandError(_HIDDEN % lacking.encode())
         self.broken = False
-        self._collected_bytes = 0  # what was held after the last collection
+        self._collected_bytes = 0  # memory held after the last collection
         runtime = self._runtime = lua51.LuaRuntime(
             encoding=None,
             register_eval=False,
@@ -120,8 +120,8 @@ class Interpreter:
         self.bridge.limit(MEMORY_LIMIT_BYTES)
 
     def _safe(self, work: Callable[..., Any]) -> Callable[..., Any]:
-        """`work` for Lua: no result becomes True, an exception is kept and becomes False, and a result for
-        which there is no memory becomes None.
+        """Wraps `work` for Lua. A None result becomes True, an exception is stored and becomes False, and a
+        result that does not fit in Lua's memory becomes None.
         """
 
         def run(*args: Any) -> Any:
@@ -137,7 +137,7 @@ class Interpreter:
         return run
 
     def _fits(self, size: int) -> bool:
-        """Whether Lua can take a value of so many bytes."""
+        """Whether Lua has memory for a value of `size` bytes."""
         if self.memory_bytes + size > _ROOM_BYTES:
             self.collect()
         return self.memory_bytes + size <= _ROOM_BYTES
@@ -153,17 +153,17 @@ class Interpreter:
 
     @property
     def grown_bytes(self) -> int:
-        """What it holds more than after the last collection."""
+        """How much its memory has grown since the last collection."""
         return self.memory_bytes - self._collected_bytes
 
     def close(self) -> None:
-        """Lets go of Lua; the interpreter is not used any more. Breaks the circles through what Lua calls."""
+        """Releases Lua and breaks the reference cycles through its callbacks; do not use it afterwards."""
         self.broken = True
         del self._compile, self._forget, self._load_library, self._drop_library, self._runtime
         self.bridge.close()
 
     def compile(self, name: bytes, text: bytes) -> bytes | None:
-        """Keeps a script under `name`; else what is wrong with it. Raises ScriptMemoryError."""
+        """Compiles and stores a script under `name`; returns the error, if any. Raises ScriptMemoryError."""
         wrong: bytes | None = self._checked(self._compile, len(text), name, text)
         return wrong
 
@@ -171,15 +171,15 @@ class Interpreter:
         self._unlimited(self._forget, name)
 
     def run_script(self, name: bytes, for_resp3: bool, key_count: int, words: list[bytes]) -> Reply:
-        """Runs what `compile` kept; `words` are the keys and then the arguments. Raises ScriptMemoryError."""
+        """Runs a compiled script; `words` are the keys and then the arguments. Raises ScriptMemoryError."""
         return self.run_function(_NO_LIBRARY, name, for_resp3, key_count, words)
 
     def load_library(self, number: int, text: bytes, *, known: bool) -> tuple[list[bytes] | None, bytes]:
-        """Runs a library's text: its functions as name, flags, description (behind a `+`, or `-` for none)
-        and so on; else None and what is wrong. Raises ScriptMemoryError.
+        """Runs a library's text. Returns its functions as a flat list of name, flags and description (after a
+        `+`, or `-` for none); on failure, None and the error. Raises ScriptMemoryError.
 
-        A `known` one comes with the data set and may use all globals; the first that it used stands behind
-        its functions.
+        A `known` library comes with the data set and may use all globals; the first hidden global that it
+        used is returned after the list.
         """
         functions, told = self._checked(self._load_library, len(text), number, text, known)
         return None if functions is None else unpacked(functions), told
@@ -197,7 +197,7 @@ class Interpreter:
         return reply
 
     def _checked(self, function: Any, size: int, *args: Any) -> Any:
-        """Calls Lua with values of `size` bytes in all, and raises what was kept."""
+        """Calls Lua with values of `size` bytes in total, and raises any stored exception."""
         if not self._fits(3 * size):
             raise ScriptMemoryError
         try:
@@ -210,13 +210,13 @@ class Interpreter:
         return result
 
     def _unlimited(self, function: Any, *args: Any) -> None:
-        """Calls Lua to make room, which must not fail because there is none."""
+        """Calls Lua without the memory limit, because freeing memory must not fail for lack of it."""
         self.bridge.limit(0)
         function(*args)
         self.bridge.limit(MEMORY_LIMIT_BYTES)
 
     def raise_kept(self) -> None:
-        """Raises what Python has raised while it was called by Lua."""
+        """Raises the exception stored by a Python callback that Lua called, if any."""
         failure, self.bridge.failure = self.bridge.failure, None
         if failure is not None:
             raise failure
@@ -227,7 +227,7 @@ Reply = tuple[bytes, bool]
 
 
 def unpacked(text: bytes) -> list[bytes]:
-    """Words that crossed as one: their lengths, a line break, and the words."""
+    """Splits strings that Lua passed as one: their lengths, a line break, and then the strings."""
     stop = text.index(b"\n")
     words, at = [], stop + 1
     for size in map(int, text[:stop].split()):
@@ -238,7 +238,7 @@ def unpacked(text: bytes) -> list[bytes]:
 
 @cache
 def _compiled_parts() -> dict[str, bytes]:
-    """What is in `lua/`, by name: compiled once, since that takes longer than all else of an interpreter."""
+    """The files in `lua/`, by name. Compiled once, because that is the slowest part of a new interpreter."""
     compile_ = lua51.LuaRuntime(encoding=None, register_eval=False, register_builtins=False).execute(
         b"return function(text) return string.dump(assert(loadstring(text, '@shoal'))) end"
     )

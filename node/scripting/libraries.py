@@ -1,11 +1,12 @@
-"""Libraries of functions: loaded, listed, dumped, and replaced all or none.
+"""Function libraries: loading, listing, dumping, and replacing them atomically.
 
-A library is its text; running the text registers its functions. Names of functions are unique among all
-libraries, and their case does not count. Each loaded text has a number of its own in the interpreter, so
-that a replacement can be tried beside what it replaces.
+A library is its text; running the text registers its functions. Function names are case-insensitive and
+unique across all libraries. Each loaded text has its own number in the interpreter, so that a replacement can
+be tried while the old version is still loaded.
 
-A new library sees no globals but `redis` while it is loaded, as in Redis. Those of a data set (`known`) may
-have been let in by a version that showed all of them: they go on working, and `Library.hidden_global` tells.
+As in Redis, a new library sees no globals but `redis` while it loads. Libraries from a data set (`known`) may
+have been accepted by a version that exposed all globals. They keep working; `Library.hidden_global` marks
+them.
 
 Source: https://redis.io/docs/interact/programmability/functions-intro/
 """
@@ -31,8 +32,8 @@ class Function:
 
 
 class Library:
-    """`number` is what the interpreter knows it by; `hidden_global` a name that it should not use while it is
-    loaded, and does, or none.
+    """`number` identifies the library in the interpreter. `hidden_global` is a global that it used while
+    loading but should not have, or empty.
     """
 
     __slots__ = ("functions", "hidden_global", "name", "number", "text")
@@ -46,7 +47,7 @@ class Library:
 
 
 class FunctionLibraries:
-    """Those of a node, in `interpreter`."""
+    """A node's libraries, loaded in `interpreter`."""
 
     def __init__(self, interpreter: Interpreter) -> None:
         self.interpreter = interpreter
@@ -62,7 +63,7 @@ class FunctionLibraries:
     def join(
         self, texts: Iterable[bytes], replace: bool, *, alone: bool = False, known: bool = False
     ) -> None:
-        """Loads all of these or none; `alone`: in place of all that are there.
+        """Loads all of these libraries or none; with `alone`, they replace all existing ones.
 
         Raises CommandError, ScriptMemoryError.
         """
@@ -88,7 +89,7 @@ class FunctionLibraries:
         for library in replaced.values():
             self._forget(library)
         for library in run:
-            if fresh[library.name] is not library:  # another of its name came behind it
+            if fresh[library.name] is not library:  # a later text has the same library name
                 self.interpreter.drop_library(library.number)
         if alone:
             self.by_name.clear()
@@ -96,8 +97,8 @@ class FunctionLibraries:
         self.functions.update(functions)
 
     def _new_functions(self, libraries: Iterable[Library], replaced: Container[int]) -> dict[bytes, Function]:
-        """The functions of new libraries by name in lower case. Raises CommandError when a name is taken: by
-        one of them, or by a library that is not to be `replaced`.
+        """The functions of new libraries, by lower-case name. Raises CommandError if a name is already used
+        by one of them, or by a library that is not being `replaced`.
         """
         functions: dict[bytes, Function] = {}
         for library in libraries:
@@ -143,7 +144,7 @@ class FunctionLibraries:
         return [library.text for library in self.by_name.values()]
 
     def move_to(self, interpreter: Interpreter) -> None:
-        """Loads everything again, where the old interpreter cannot be used any more."""
+        """Reloads all libraries in a new interpreter, when the old one can no longer be used."""
         texts = self.texts()
         self.interpreter = interpreter
         self.by_name, self.functions = {}, {}

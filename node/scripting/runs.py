@@ -1,17 +1,17 @@
-"""The script that runs: what it may do, what it has done, and whether it shall end.
+"""The running script: what it may do, what it has done, and whether it must end.
 
-A node runs one script at a time, for one session, and in that session's name. Its commands are a unit
-(`node.session.queue.Units`): others see all of it or nothing, replicas are told its effects and never the
-script. While it runs, the session's database and protocol are the script's own; both are put back.
+A node runs one script at a time, on behalf of one session. Its commands form a unit
+(`node.session.queue.Units`): other clients see all of it or nothing, and replicas get its effects, never the
+script. While it runs, the script may change the session's database and protocol; both are restored after.
 
-A script that runs for longer than busy-reply-threshold is *slow*: from then on `tick` serves other clients
-from time to time, who get BUSY for whatever does not say ALLOW_BUSY. SCRIPT KILL marks the run; `tick` tells
-Lua, which raises. A run that has written cannot be killed, since half of it would stay: only SHUTDOWN NOSAVE
-ends it, and then nobody is told what it has done. A signal to end waits for it, and ends one that has not
-written. (redis-server waits for either, so that only SIGKILL ends a script that loops.)
+A script that runs for longer than busy-reply-threshold is *slow*. From then on `tick` periodically serves
+other clients, which get BUSY for any command without ALLOW_BUSY. SCRIPT KILL marks the run, and `tick` then
+makes Lua raise an error. A run that has written cannot be killed, since half of its writes would remain. Only
+SHUTDOWN NOSAVE ends it, and then its writes are not propagated. A termination signal waits for a script that
+has written, and aborts one that has not. (redis-server waits for both, so only SIGKILL ends a script that
+loops.)
 
-The cluster's bus is served in the midst of any run, slow or not: peers would take a node for failed that is
-only busy.
+The cluster bus is served during any run, slow or not. Otherwise peers would mark a busy node as failed.
 
 Source: https://redis.io/docs/interact/programmability/, "Read-only scripts", "Maximum execution time"
 """
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from node.compiled.scripts import Calls
 
 TO_FILES, TO_REPLICAS, TO_ALL = 1, 2, 3
-_LOOK_S = 0.005  # between two looks at what others want
+_LOOK_S = 0.005  # between two checks for other clients' requests
 _PEERS_FROM_S = 0.05
 _PEERS_LOOK_S = 0.02
 LOAD_TIMEOUT_S = 0.5
@@ -53,25 +53,25 @@ _LEFT = b"ERR The script ended, having written nothing, since the server was tol
 _ENDED = b"ERR The script ended with the server"
 
 Put = tuple[Database, Encoder, int, bool]
-"""What a session's call was before the script, to be put back."""
+"""The state of the session's call before the script, to be restored."""
 
 Gate = Callable[[Session, Command, list[bytes]], bytes | Block | None]
 Route = Callable[[Session, Command, list[bytes], int, list[bytes], bool], bytes | None]
 
 
 class Run:
-    """One run. `flags` None: the script declares none. `name` is the sum of a script or a function's name."""
+    """One run. `flags` is None if the script declares none. `name` is a script's SHA-1 or a function name."""
 
     slot: int | None = None  # of its keys
-    guarded = False  # whether the node's condition is looked at
-    is_full = False  # whether there was no memory when it began
-    is_free = False  # whether nothing limits its commands but its slot, its user and whether it may write
-    is_plain = False  # nor these two
+    guarded = False  # whether a guard was set, so that each command is checked against the node's state
+    is_full = False  # whether memory was full when it started
+    is_free = False  # whether its commands are limited only by its slot, its user and `read_only`
+    is_plain = False  # like `is_free`, but not limited by its user or `read_only` either
     read_only = False
     cross_slot = True
     wrote = False
-    tells_otherwise = False  # whether it has said who is told
-    end: bytes | None = None  # the error with which it shall end
+    tells_otherwise = False  # whether it has called redis.set_repl
+    end: bytes | None = None  # the error to abort it with
     is_slow = False
 
     def __init__(
@@ -95,27 +95,27 @@ class Run:
 
 @dataclass
 class ScriptDeps:
-    """What scripts need of the rest of the node."""
+    """What scripts need from the rest of the node."""
 
     units: Units
     table: Table
     route: Route | None  # None outside of a cluster
-    write_gates: Sequence[Gate]  # asked before a script's first write
-    serve_others: Callable[[Session], None]  # serves whoever is ready but the session given
-    hear_peers: Callable[[], None]  # lets the cluster's bus have its due
-    is_ending: Callable[[], bool]  # whether a client has told the node to end at once
-    is_signalled: Callable[[], bool]  # whether a signal has told it to end in good order
-    drop_unit: Callable[[], None]  # after which nobody is told what the unit changed
-    propagate_only_to: Callable[[int], None]  # says who is told from here on
-    forbidden: Callable[[Session, Command, list[bytes]], bytes | None]  # why the user may not, which is noted
-    may_run: Callable[[Session, Command, list[bytes]], bool]  # whether the session's user may
-    calls: Calls  # runs what is compiled of the commands that scripts call
-    is_full: Callable[[], bool]  # asked while Guard.MEMORY is held: whether there is no memory, really
+    write_gates: Sequence[Gate]  # checked before a script's first write
+    serve_others: Callable[[Session], None]  # serves all ready clients except the given session
+    hear_peers: Callable[[], None]  # serves the cluster bus
+    is_ending: Callable[[], bool]  # whether a client has requested an immediate shutdown
+    is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
+    drop_unit: Callable[[], None]  # keeps the unit's changes from being propagated
+    propagate_only_to: Callable[[int], None]  # sets the propagation targets from now on
+    forbidden: Callable[[Session, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
+    may_run: Callable[[Session, Command, list[bytes]], bool]  # whether the session's user may run it
+    calls: Calls  # runs the compiled commands that scripts call
+    is_full: Callable[[], bool]  # checked while Guard.MEMORY is set: whether memory really is full
 
 
 class Runs:
-    """One per node; what Lua calls (`node.scripting.interpreter.Surroundings`). It is connected to what the
-    commands run in once that is made.
+    """One per node; the object that Lua calls (`node.scripting.interpreter.Surroundings`). `connect` gives it
+    the dispatcher and its other dependencies once they exist.
     """
 
     deps: ScriptDeps
@@ -127,25 +127,25 @@ class Runs:
         self._stats = stats
         self._current: Run | None = None
         self.calls: Calls | None = None
-        self.allows_all = False  # DEBUG SET-DISABLE-DENY-SCRIPTS: also commands that are not for scripts
+        self.allows_all = False  # DEBUG SET-DISABLE-DENY-SCRIPTS: allow NOSCRIPT commands too
         self._load_until_s = 0.0
 
     def connect(self, deps: ScriptDeps) -> None:
         self.deps = deps
         self.calls = deps.calls
-        self._units, self._table, self._route_of = deps.units, deps.table, deps.route  # asked by every call
+        self._units, self._table, self._route_of = deps.units, deps.table, deps.route  # used by every call
 
     @property
     def current(self) -> Run | None:
-        """The script that runs."""
+        """The running script."""
         if self._current is None and self.calls is not None:
             self.calls.involve()
         return self._current
 
-    # Beginning and end
+    # Starting and ending a run
 
     def check(self, run: Run, read_only: bool) -> None:
-        """What must hold before `run` may begin; `read_only` is of the command. Raises CommandError."""
+        """Checks that `run` may start; `read_only` is set for the _RO commands. Raises CommandError."""
         flags, session, held = run.flags, run.session, self._guards.held
         if flags is not None:
             if flags & ScriptFlag.NO_CLUSTER and self._route_of is not None:
@@ -167,8 +167,8 @@ class Runs:
             run.is_plain = not (run.read_only or session.restricted)
 
     def _check_condition(self, flags: ScriptFlag) -> None:
-        """The node's condition, for a script that declares flags. Most have been refused by a gate before
-        (`Scripting.as_seen`); those in a transaction come here. Raises CommandError.
+        """Checks the node's state for a script that declares flags. Usually a gate has refused the script
+        already (`Scripting.as_seen`), but scripts in a transaction get this far. Raises CommandError.
         """
         held = self._guards.held
         if Guard.STALE in held and not flags & ScriptFlag.ALLOW_STALE:
@@ -194,7 +194,7 @@ class Runs:
             )
 
     def begin(self, run: Run, key_count: int) -> Put:
-        """From here to `end`, which takes what this gives, `run` is what runs."""
+        """Makes `run` the current run until `end`, which must be given the returned value."""
         put = self._begin(run, key_count)
         if self.calls is not None and run.is_free:
             is_bound = self._route_of is not None and not run.cross_slot
@@ -213,7 +213,7 @@ class Runs:
         read_only: bool,
         key_count: int,
     ) -> tuple[Run, Put]:
-        """The same for a script that runs already, compiled up to now."""
+        """Like `begin`, for a script that is already running and has so far stayed in compiled code."""
         run = Run(session, argv, name, flags, is_function)
         self.check(run, read_only)
         return run, self._begin(run, key_count)
@@ -248,7 +248,7 @@ class Runs:
 
     @contextmanager
     def loading(self, obeys: bool) -> Iterator[None]:
-        """While this is entered, a library is loaded, for so long and no longer unless a primary says so."""
+        """Wraps loading a library. Loading is limited to `LOAD_TIMEOUT_S` unless a primary sent it."""
         self._load_until_s = float("inf") if obeys else time.monotonic() + LOAD_TIMEOUT_S
         yield
 
@@ -286,7 +286,7 @@ class Runs:
         return run.end
 
     def _leave_plane(self) -> None:
-        """Others are about to be heard, or the session changes."""
+        """Called before other clients or peers are served, and before the session changes."""
         if self.calls is not None:
             self.calls.leave()
 
@@ -341,7 +341,7 @@ class Runs:
         return command
 
     def _refusal(self, run: Run, command: Command, argv: list[bytes]) -> bytes | None:
-        """Why a command may not be called here and now, without its keys."""
+        """Why the script may not call a command now; the slots of its keys are checked separately."""
         session = run.session
         if command.flags & Flag.NOSCRIPT and not self.allows_all:
             return b"ERR This Redis command is not allowed from script"
@@ -410,7 +410,7 @@ class Runs:
         self._leave_plane()
         self.current.session.call.reply = RESP3 if version == 3 else RESP2
 
-    # Others
+    # Other clients
 
     def kill(self, wants_function: bool) -> None:
         """SCRIPT KILL, FUNCTION KILL. Raises CommandError."""
@@ -434,7 +434,7 @@ class Runs:
         run.end = _KILLED
 
     def busy_text(self) -> bytes:
-        """What others hear."""
+        """The BUSY error for other clients."""
         assert self.current is not None
         return (
             b"BUSY Redis is busy running a script. You can only call %b or SHUTDOWN NOSAVE."
@@ -446,7 +446,7 @@ class Runs:
 
 
 def _refused_route(refusal: bytes, command: Command) -> bytes:
-    """A redirect means nothing to a script: what it is told instead."""
+    """Converts a cluster refusal to the error for a script, which cannot follow redirects."""
     if refusal.startswith((b"-MOVED", b"-ASK")):
         return b"ERR Script attempted to access a non local key in a cluster node"
     if refusal.startswith(b"-TRYAGAIN"):

@@ -1,7 +1,7 @@
-"""What a script says about itself: the shebang line and the flags in it, or of a function.
+"""The flags that a script declares in its shebang line, or that a function declares.
 
-A script without a shebang is of the old kind (`None` for flags): nothing is asked of it before it runs, and
-its keys may be of several slots.
+A script without a shebang is of the old kind (its flags are `None`): nothing is checked before it runs, and
+its keys may be in several slots.
 
 Source: https://redis.io/docs/interact/programmability/eval-intro/#eval-flags
 """
@@ -15,7 +15,7 @@ from node.base.tokens import split_words
 
 
 class ScriptFlag(IntFlag):
-    """In the order in which FUNCTION LIST tells them."""
+    """In the order in which FUNCTION LIST reports them."""
 
     NO_WRITES = 1
     ALLOW_OOM = 2
@@ -28,7 +28,7 @@ FLAGS = {flag.name.lower().replace("_", "-").encode(): flag for flag in ScriptFl
 
 
 def parse_flags(text: bytes) -> ScriptFlag | None:
-    """Flags with commas between; None when one is unknown. Their case does not count."""
+    """Parses comma-separated flags, ignoring case; None if one is unknown."""
     found = ScriptFlag(0)
     for word in text.split(b",") if text else ():
         flag = FLAGS.get(word.lower())
@@ -39,7 +39,7 @@ def parse_flags(text: bytes) -> ScriptFlag | None:
 
 
 def shebang(text: bytes) -> tuple[ScriptFlag | None, bytes]:
-    """A script's flags, and its text without the shebang (whose line stays, empty). Raises CommandError."""
+    """A script's flags, and its text with the shebang line blanked. Raises CommandError."""
     if not text.startswith(b"#!"):
         return None, text
     line, line_break, rest = text.partition(b"\n")

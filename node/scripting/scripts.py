@@ -1,7 +1,7 @@
-"""Scripts by the SHA-1 of their text: EVAL remembers them, EVALSHA runs them again.
+"""Scripts by the SHA-1 of their text: EVAL caches them, EVALSHA runs them again.
 
-Those that came with EVAL are forgotten when there are many, the ones unused for longest first; those that
-came with SCRIPT LOAD stay until SCRIPT FLUSH.
+When there are too many scripts from EVAL, the least recently used are evicted. Scripts from SCRIPT LOAD stay
+until SCRIPT FLUSH.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ class Scripts:
 
     def __init__(self) -> None:
         self.by_name: dict[bytes, Script] = {}
-        self.by_text: dict[bytes, Script] = {}  # which spares EVAL the sum
-        self.last: Script | None = None  # that ran
-        self._passing: dict[bytes, None] = {}  # names of those that may be forgotten, the oldest first
+        self.by_text: dict[bytes, Script] = {}  # saves EVAL from computing the SHA-1
+        self.last: Script | None = None  # the script that ran last
+        self._passing: dict[bytes, None] = {}  # names of evictable scripts, oldest first
         self.evicted = 0
         self.text_bytes = 0
 
@@ -96,7 +96,7 @@ class Scripts:
             script.interpreter.forget(script.name)
 
     def used(self, script: Script) -> None:
-        """It has run: of those that may be forgotten it is the last."""
+        """Marks the script as the most recently used, and so the last to be evicted."""
         if script is self.last:
             return
         self.last = script

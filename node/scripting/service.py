@@ -1,8 +1,8 @@
-"""Scripts and functions of a node: finds what is to run, runs it in Lua, and answers.
+"""A node's scripts and functions: looks up the one to run, runs it in Lua, and builds the reply.
 
-Scripts and functions have an interpreter each, made when the first is needed. One that is broken, because
-Lua's memory ran out at a bad moment, is replaced: scripts are compiled again when they are called,
-libraries at once.
+Scripts and functions have one interpreter each, created on first use. An interpreter that is broken, because
+Lua ran out of memory at a bad moment, is replaced. Scripts are then recompiled when they are called, and
+libraries are reloaded at once.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ _ERROR = ord("-")
 NO_MEMORY = b"ERR Lua has not enough memory for this script"
 _FEW_KEYS = {b"%d" % count: count for count in range(10)}
 COLLECT_BYTES = 32 * 1024 * 1024
-"""An interpreter that holds more than this after a script is asked to collect what is garbage."""
+"""An interpreter that holds more than this after a script collects its garbage."""
 _GARBAGE_BYTES = 1024 * 1024
-"""When memory is full, it is asked when it has got more than this since the last time."""
+"""When memory is full, an interpreter collects if it has grown by more than this since it last did."""
 
 
 class Scripting:
@@ -149,7 +149,7 @@ class Scripting:
         return error(NO_MEMORY)
 
     def load_script(self, text: bytes) -> bytes:
-        """SCRIPT LOAD: its name. Raises CommandError."""
+        """SCRIPT LOAD: returns the script's SHA-1. Raises CommandError."""
         try:
             return self.scripts.of_text(text, self._interpreter, keep=True).name
         except ScriptMemoryError:
@@ -161,13 +161,13 @@ class Scripting:
             self._for_scripts.close()
             self._for_scripts = None
 
-    # What gates are told
+    # How the gates see a script
 
     def as_seen(self, command: Command, argv: list[bytes]) -> Command:
-        """The command of a request to run a script, with the flags that the script declares.
+        """The command that runs a script, with its flags adjusted to those that the script declares.
 
-        They replace those on writing, memory and stale data of the command. A script without them may write,
-        and may as well not: where only reads are served it is let in, and its writes are refused one by one.
+        They replace the command's flags for writing, memory and stale data. A script without flags may or may
+        not write: a node that serves only reads admits it and refuses its writes one by one.
         """
         flags = self._declared_flags(command, argv)
         seen = self._seen.get((command, flags))
@@ -178,7 +178,7 @@ class Scripting:
         return seen
 
     def _declared_flags(self, command: Command, argv: list[bytes]) -> ScriptFlag | None:
-        """None when there are none, or no such script: the command has the words for that."""
+        """None if the script declares no flags or does not exist; the handler reports the latter."""
         name = command.name
         if name.startswith(b"FCALL"):
             function = self.libraries.functions.get(argv[1].lower()) if self.loaded is not None else None
@@ -221,7 +221,7 @@ class Scripting:
         return self._answer(interpreter, reply)
 
     def load_library(self, text: bytes, replace: bool, obeys: bool) -> bytes:
-        """FUNCTION LOAD: the library's name. `obeys`: for a primary, however long it takes.
+        """FUNCTION LOAD: returns the library's name. `obeys`: sent by a primary, so there is no time limit.
 
         Raises CommandError.
         """
@@ -253,8 +253,8 @@ class Scripting:
         return self.loaded.texts() if self.loaded is not None else []
 
     def take(self, texts: list[bytes]) -> None:
-        """A data set came with these libraries: they replace all others. One that cannot be loaded is said
-        in the log and left out, rather than the whole data set.
+        """Replaces all libraries with those of a loaded data set. A library that fails to load is logged and
+        skipped, so that it does not fail the whole data set.
         """
         self.flush_libraries()
         for text in texts:
@@ -302,7 +302,7 @@ class Scripting:
         return held if functions is None else held + functions.memory_bytes
 
     def collect(self) -> bool:
-        """Frees garbage where there may be enough of it; False when there is not."""
+        """Collects garbage in interpreters that have grown enough; False if none has."""
         grown = [each for each in self._interpreters() if each.grown_bytes > _GARBAGE_BYTES]
         for interpreter in grown:
             interpreter.collect()
@@ -328,7 +328,7 @@ class Scripting:
         return {"evicted_scripts": Of(self.scripts, "evicted")}
 
 
-@lru_cache(maxsize=4)  # they change with scripts alone
+@lru_cache(maxsize=4)  # the arguments change only through scripts
 def _memory_fields(
     eval_bytes: int,
     function_bytes: int,
@@ -377,7 +377,7 @@ def _key_count(argv: list[bytes], not_a_number: bytes = b"") -> int:
 
 
 def _texts_of(payload: bytes) -> list[bytes]:
-    """The libraries in what FUNCTION DUMP gave. Raises CommandError."""
+    """The library texts in a FUNCTION DUMP payload. Raises CommandError."""
     end = len(payload) - FOOTER_BYTES
     if (
         end < 0

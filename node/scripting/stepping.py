@@ -1,9 +1,9 @@
-"""One script under the debugger: where it stops, and what the commands of `redis-cli --ldb` do meanwhile.
+"""One script under the debugger: where it stops, and what the commands of `redis-cli --ldb` do at a stop.
 
-The script stops before its first line. At a stop the client gets an array of lines, and sends one command;
-that goes on until a command lets the script run. What needs Lua's stack is an order to `lua/debugger.lua`.
+The script stops before its first line. At a stop the client gets an array of lines and sends one command;
+this repeats until a command resumes the script. Work that needs Lua's stack is passed to `lua/debugger.lua`.
 
-Source: the replies of Redis 8.8, by whose beginnings (`<value>`, `->`, `<endsession>`) redis-cli goes.
+Source: the replies of Redis 8.8, whose prefixes (`<value>`, `->`, `<endsession>`) redis-cli relies on.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from node.base.integers import parse_integer
 from node.scripting.runs import Runs
 
 RUNNING_MAX_S = 5.0  # without a stop
-LINES_MAX = 10_000  # that wait for the next stop
+LINES_MAX = 10_000  # buffered until the next stop
 _SHOWN_BYTES, _SHOWN_BYTES_MIN = 256, 60
 _SHOWN_WORDS = 10
 _AROUND = 5  # lines
@@ -45,12 +45,12 @@ _ESCAPES = {
 }
 
 Orders = Generator[bytes, bytes, None]
-"""Orders to Lua, each of which is answered with lines."""
+"""Requests to Lua, each of which is answered with lines."""
 
 
 class Stepping:
-    """The `Surroundings` of the script, and its commands. `converse` sends the client a reply, and returns
-    its next request.
+    """The script's `Surroundings`, and the runner of its commands. `converse` sends the client a reply and
+    returns the client's next request.
     """
 
     def __init__(self, text: bytes, runs: Runs, converse: Callable[[bytes], list[bytes]]) -> None:
@@ -68,14 +68,14 @@ class Stepping:
         self._orders: Orders | None = None
 
     def last_lines(self) -> bytes:
-        """What the client is told before the script's reply."""
+        """The lines that the client gets before the script's reply."""
         self._lines.append(b"<endsession>")
         return self._take_lines()
 
     # What Lua calls
 
     def hear(self, event: bytes, text: bytes) -> bytes | bool:
-        """`ask` of lua/debugger.lua."""
+        """The callback that lua/debugger.lua calls as `ask`."""
         if event == b"breakpoint":
             self._asks_to_stop = True
         elif event == b"debug":
@@ -98,10 +98,10 @@ class Stepping:
         return self._call_shown(argv) if self._steps else self._runs.call(argv)
 
     def tick(self) -> bytes | None:
-        """Nobody else is served in this process."""
+        """Does nothing: the child process serves no other clients."""
 
     def set_repl(self, flags: int) -> None:
-        """What is kept of a debugged script, replicas and files get too."""
+        """Does nothing: the kept changes of a debugged script always go to both replicas and the AOF."""
 
     # Stops
 
@@ -137,7 +137,7 @@ class Stepping:
                 self._answer(name, rest)
 
     def _answer(self, name: bytes | None, rest: list[bytes]) -> None:
-        """Commands that need nothing of Lua."""
+        """Handles the commands that do not need Lua."""
         numbers = [parse_integer(word) or 0 for word in rest]
         if name == b"help":
             self._lines += _HELP.split(b"\n")
@@ -212,7 +212,7 @@ class Stepping:
         return b"%b%-3d %b" % (mark, line, text)
 
     def _show(self, line: bytes) -> None:
-        """One that may be long, and of which a script may make any number."""
+        """Adds a line of script output, limiting both its length and the number of lines."""
         if len(self._lines) < LINES_MAX:
             is_long = 0 < self._shown_bytes < len(line)
             self._lines.append(line[: self._shown_bytes] + b" ..." if is_long else line)
