@@ -1,7 +1,8 @@
 """Role changes: replacing a primary, following one, and the manual fail-over that combines both.
 
-Taking over and following are the two transitions of a node's role. Both end open slots and any manual
-fail-over, are saved before anything is sent, and notify the adapter (BecomePrimary, FollowPrimary).
+Taking over and following are the two transitions of a node's role. Both end any manual fail-over, are saved
+before anything is sent, and notify the adapter (BecomePrimary, FollowPrimary). Following also closes the open
+slots, unless we stay a replica of the same shard.
 
 Manual fail-over, without losing a write:
 

@@ -4,7 +4,7 @@ A state machine without I/O, like `gossip.core`. An adapter reports what happene
 effects with `drain`, and carries them out in order (`gossip.sentinel.effects`).
 
     core.opened(link, now_ms) / failed(…) / closed(…)    a connection's state changed
-    core.answered(link, complaint, now_ms)               PING was answered
+    core.answered(link, reply, now_ms)                   PING was answered
     core.informed(link, report, now_ms)                  INFO, parsed
     core.hello(hello, now_ms)                            heard on a channel, or published to us
     core.asked(question, now_ms)                         another sentinel's question; returns the reply

@@ -112,8 +112,8 @@ class PublishHello:
 
 @dataclass(frozen=True, slots=True)
 class Follow:
-    """Send REPLICAOF with this address, or NO ONE without one, followed by INFO. The server's clients are
-    disconnected, so that they look up the primary again.
+    """Send REPLICAOF with this address, or NO ONE without one. The server's clients are disconnected, so that
+    they look up the primary again. The next INFO shows the result.
     """
 
     link: LinkId

@@ -1,4 +1,4 @@
-"""Virtual time: what happens when, in an order that depends on nothing but who asked first."""
+"""Virtual time: runs scheduled actions in a deterministic order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Random faults, drawn from a seed, for a while; and whole runs of them (`play`)."""
+"""Random faults drawn from a seed, and complete simulation runs with them (`play`)."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ def play(
     confirmed_by: int = 0,
     disks_forget: bool = False,
 ) -> Cluster:
-    """Form a cluster, make its life hard, and see that it recovers; all of it determined by the arguments.
+    """Form a cluster, inject faults, and check that it recovers. The arguments fully determine the run.
 
-    With `moves`, slots are moved meanwhile. Whoever finishes importing a slot makes an epoch without asking,
-    so that two primaries may share one until they hear of each other; that rule is not checked then.
+    With `moves`, slots are moved meanwhile. A node that finishes importing a slot takes an epoch without a
+    vote, so two primaries may share one until they hear of each other; epoch uniqueness is then not checked.
 
-    With `confirmed_by`, writes are confirmed by so many replicas, and nobody may be elected who lacks one of
-    them; nor do operators force a replica to take over then, which may lose some. With both, clients write
-    keys, and none that was confirmed may be gone in the end.
+    With `confirmed_by`, that many replicas confirm each write, and no replica that lacks a confirmed write
+    may be elected. Operators then force no fail-overs, which may lose writes. With both options, clients
+    write keys, and every confirmed key must still exist at the end.
 
-    With `disks_forget`, power failures may also bring a nodes.conf back that is some versions old, although
+    With `disks_forget`, a power failure may also restore a nodes.conf that is several versions old, although
     later ones were synced.
 
-    Raises InvariantError when it does not recover or broke a rule on the way. Whatever is raised carries the
-    seed and the end of the trace as notes.
+    Raises InvariantError if the cluster does not recover or breaks a rule. Any exception carries the seed and
+    the end of the trace as notes.
     """
     settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS, must_acknowledge=confirmed_by)
     cluster = Cluster(seed, node_count, settings, CLOCK_SPREAD_MS)
@@ -72,9 +72,9 @@ def play(
 
 
 class Chaos:
-    """Makes a cluster's life hard, one fault after the other, several at a time.
+    """Injects faults into a cluster, one after another, so that several overlap.
 
-    Every fault ends by itself, some time later; `Cluster.settle` ends what is left. `node_timeout_ms` sets
+    Every fault ends by itself after some time; `Cluster.settle` ends the rest. `node_timeout_ms` sets
     the scale: a fault may be too short to be noticed or long enough for a fail-over.
     """
 
@@ -139,7 +139,7 @@ class Chaos:
             self._restart_later(number)
 
     def _crash_between_effects(self) -> None:
-        """The node that carries out some effect soon is killed before it."""
+        """Kill a node just before it carries out one of the next effects, chosen at random."""
         effects_left = self._rng.randint(1, 200)
 
         def strike(number: int) -> bool:
@@ -166,14 +166,14 @@ class Chaos:
         self._cluster.agenda.after(self._some_time_ms(), self._cluster.heal)
 
     def _silence(self) -> None:
-        """What a node sends to some of the others gets lost, and it hears them all the same."""
+        """Drop what a node sends to some of the others, while it still hears them."""
         numbers = [node.number for node in self._cluster.nodes]
         sender = numbers.pop(self._rng.randrange(len(numbers)))
         self._cluster.silence(sender, self._rng.sample(numbers, self._rng.randint(1, len(numbers))))
         self._cluster.agenda.after(self._some_time_ms(), self._cluster.heal)
 
     def _crash_shard(self) -> None:
-        """All nodes of a shard at one moment; each comes back at a time of its own."""
+        """Crash all nodes of a shard at once; each restarts at its own time."""
         number = self._running()
         if number is None:
             return
@@ -184,7 +184,7 @@ class Chaos:
                 self._restart_later(node.number)
 
     def _power_cut(self) -> None:
-        """Several nodes lose power at one moment, mostly all; each comes back at a time of its own."""
+        """Cut the power of several nodes at once, usually all; each restarts at its own time."""
         everybody = self._rng.random() < 0.7
         for node in self._cluster.nodes:
             if node.life is not None and (everybody or self._rng.random() < 0.5):
@@ -205,7 +205,7 @@ class Chaos:
         self._cluster.agenda.after(self._some_time_ms(), clear)
 
     def _manual_failover(self) -> None:
-        """An operator asks some replica to take over; whether that succeeds is not our business."""
+        """An operator asks a random replica to take over; the attempt need not succeed."""
         replicas = [
             node.number
             for node in self._cluster.nodes
@@ -222,7 +222,7 @@ class Chaos:
             self._cluster.try_failover(number, FailoverMode.FORCE if force else FailoverMode.NORMAL)
 
     def _switch_back_and_forth(self) -> None:
-        """A replica and its primary change places three times, each as soon as it may be possible."""
+        """A replica and its primary swap roles three times in quick succession."""
         replicas = [
             (node.number, int(self._cluster.number_of(primary.node_id)))
             for node in self._cluster.nodes

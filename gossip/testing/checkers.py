@@ -1,9 +1,9 @@
 """What must hold in every run of the simulator.
 
 Always (`Safety`):
-    a voter gives one vote an epoch, crashes and restarts included
+    a voter gives one vote per epoch, even across crashes and restarts
     a vote is never sent before it is on disk, safe from a power failure
-    an epoch in which votes are asked for is on disk first, so that no later life asks in it again
+    a candidate's epoch is on disk before it asks for votes, so that it never reuses it after a restart
     no two nodes own one slot under the same config epoch, as long as all epochs come from elections
     each node's own views agree (`ClusterState.check`)
 
@@ -27,7 +27,7 @@ from gossip.messages import AuthAck, AuthRequest, Message, NodeId
 from gossip.slots import SLOT_COUNT, SlotSet
 
 _last = lru_cache(maxsize=1)(nodes_conf.parse)
-"""A node sends many messages with one file on its disk."""
+"""Cached, because a node sends many messages while its file stays the same."""
 
 
 class InvariantError(AssertionError):
@@ -35,10 +35,10 @@ class InvariantError(AssertionError):
 
 
 class Safety:
-    """Rules that hold at every moment; `about_to_send` sees each message but heartbeats before it is sent.
+    """Rules that hold at all times; `about_to_send` checks every message except heartbeats before it is sent.
 
-    `epochs_are_elected` says that nobody makes an epoch without a majority, on which the rule of one owner
-    under one config epoch depends.
+    `epochs_are_elected` says that no node takes an epoch without a majority. Only then does the rule of one
+    owner per config epoch apply.
     """
 
     def __init__(self) -> None:
@@ -65,7 +65,7 @@ class Safety:
                 raise InvariantError(f"{sender} asks for votes in epoch {epoch} with {on_disk} on disk")
 
     def sample(self, cores: Sequence[Core]) -> None:
-        """Look at all running nodes at one moment. Raises InvariantError, or AssertionError of the state."""
+        """Check all running nodes at one moment. Raises InvariantError, or the state's AssertionError."""
         claims: dict[int, list[tuple[NodeId, SlotSet]]] = {}
         for core in cores:
             core.state.check()
@@ -81,7 +81,7 @@ class Safety:
 
 
 def unsettled(cores: Sequence[Core]) -> str | None:
-    """What still differs from a cluster at rest, or None; all cores run and reach each other."""
+    """The first difference from a settled cluster, or None. All cores must run and reach each other."""
     return next(_differences(cores), None)
 
 
@@ -115,7 +115,7 @@ def _differences(cores: Sequence[Core]) -> Iterator[str]:
 
 
 def _misjudged(seen: Member, real: Member) -> str | None:
-    """How a node seen from another differs from what it says itself."""
+    """How another node's view of a node differs from that node's own."""
     if seen.unreachable:
         return "is down"
     if (seen.is_primary, seen.is_replica) != (real.is_primary, real.is_replica):

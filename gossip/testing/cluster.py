@@ -1,19 +1,19 @@
 """Many cores in one process and virtual time.
 
-The simulator is the adapter of each core and nothing more: it reports links and messages, carries effects out
-in order, and calls `tick` when a deadline comes. Every message crosses the network as the bytes of
-`gossip.wire`, every Persist goes to the node's disk as a nodes.conf, and a restarted node begins with what is
-there. So what is exercised is all that a real cluster runs but its sockets and files.
+The simulator is only an adapter for each core: it reports links and messages, carries effects out in order,
+and calls `tick` at each deadline. Every message crosses the network as the bytes of `gossip.wire`, every
+Persist goes to the node's disk as a nodes.conf, and a restarted node loads that file. So it exercises
+everything that a real cluster runs, except sockets and files.
 
 Nodes are counted from 1, as in scenarios. A node is a machine with an address, a disk and, while it runs, a
 `Life`: one core with its links. Faults:
 
-    crash      the process is killed; what was written stays
-    power off  the machine too; what was written without fsync may be gone
-    pause      the process stands still (SIGSTOP) and then finds all that came meanwhile at once
-    strike     asked before each effect of each node whether its process is killed at that point
+    crash      the process is killed; written data survives
+    power off  the machine dies too; data written without fsync may be lost
+    pause      the process is stopped (SIGSTOP), and on resuming gets all pending input at once
+    strike     a callback that decides before each effect whether the node's process is killed there
 
-A run is determined by its seed. `trace` tells what happened, `digest` is a checksum over every effect.
+A run is determined by its seed. `trace` records what happened; `digest` is a checksum over every effect.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ OLDER_MAX = 64
 OLDER_MS = 2_000
 
 _decode = lru_cache(maxsize=256)(wire.decode)
-"""A broadcast is one frame on many links."""
+"""Cached, because a broadcast sends the same frame on many links."""
 _NODE_ID = re.compile(r"\b([0-9a-f]{40})(?: \(\))?")
 
 
@@ -94,8 +94,8 @@ def _take(slot: int, core: Core, now_ms: int) -> None:
 class Disk:
     """A node's nodes.conf: as the kernel has it, and as a power failure would leave it.
 
-    `older` are the versions before the present one that a disk may come back with which forgets what it has
-    synced, each with the time at which it was replaced.
+    `older` holds earlier versions, each with the time at which it was replaced. A disk that loses synced data
+    may come back with one of them.
     """
 
     written: bytes | None = None
@@ -108,7 +108,7 @@ class Disk:
         self.written = data
 
     def go_back(self, now_ms: int, rng: Random) -> None:
-        """Be as it was at some time in the last OLDER_MS."""
+        """Revert to a random version from the last OLDER_MS."""
         versions = [data for replaced_ms, data in self.older if now_ms - replaced_ms <= OLDER_MS]
         if versions:
             self.written = self.durable = rng.choice(versions)
@@ -123,11 +123,11 @@ class SimNode:
     rng: Random
     clock_offset_ms: int = 0
     disk: Disk = field(default_factory=Disk)
-    offset_on_disk: int = 0  # of the replication stream, with the data: an append-only file
+    offset_on_disk: int = 0  # the replication offset of the data on disk, as with an append-only file
     past_on_disk: list[tuple[int, int]] = field(default_factory=list)
     keys_on_disk: Mapping[int, frozenset[int]] = field(default_factory=dict)
     life: Life | None = None
-    is_copy: bool = False  # of another one's disk
+    is_copy: bool = False  # started from a copy of another node's disk
 
     @property
     def bus_address(self) -> Address:
@@ -212,7 +212,7 @@ class Life:
     # --- time ----------------------------------------------------------------------------------------------
 
     def resume(self) -> None:
-        """Run again: what came meanwhile and the timers, in either order."""
+        """Resume, handling the queued input and the timers in random order."""
         self.paused = False
         if self.node.rng.random() < 0.5:
             self._wake()
@@ -257,7 +257,7 @@ class Life:
     def _send(self, effect: Send) -> None:
         end = self._ends.get(effect.link)
         if end is None:
-            return  # an input that ended the link had made the core speak on it first: lost, as on a socket
+            return  # the core sent this during the input that ended the link: lost, as on a socket
         frame = self.cluster.encode(effect.message)
         self.cluster.observe_send(self, effect, frame)
         if end.phase is Phase.OPEN:
@@ -318,7 +318,7 @@ class Life:
         return None if source is None else source.host
 
     def _source(self) -> Life | None:
-        """Whom we follow, if it can be reached."""
+        """The process that we follow, if it is reachable."""
         if self._followed is None:
             return None
         source = self.cluster.nodes_by_ip.get(self._followed[0])
@@ -375,16 +375,16 @@ class Cluster:
         return self[number].life if number is not None else None
 
     def cores(self) -> list[Core]:
-        """Those of the processes that run, paused or not, but for copies."""
+        """The cores of all running processes, paused or not, except copies."""
         return [node.life.core for node in self.nodes if node.life is not None and not node.is_copy]
 
     def new_history(self) -> int:
-        """A name for a replication history."""
+        """A new replication history id."""
         self._histories += 1
         return self._histories
 
     def new_run(self) -> int:
-        """A name for a process."""
+        """A new run id."""
         self._runs += 1
         return self._runs
 
@@ -393,7 +393,7 @@ class Cluster:
     def form(self, replicas: int) -> None:
         """Give every node a nodes.conf of one formed cluster, and start them all.
 
-        The first nodes are the primaries, with equal shares of the slots; their replicas follow in turns.
+        The first nodes are the primaries, with equal shares of the slots; replicas are assigned round-robin.
         """
         count = len(self.nodes)
         primary_count = count // (replicas + 1)
@@ -473,7 +473,7 @@ class Cluster:
         self.nodes_by_ip = {node.ip: node for node in self.nodes}
 
     def copy(self, number: int) -> None:
-        """Start what is on the node's disk on a machine of its own, which gets the next number."""
+        """Start a copy of the node's disk on a new machine, which gets the next number."""
         original = self[number]
         copy = len(self.nodes) + 1
         self.note(f"{copy} is a copy of {number}")
@@ -512,7 +512,7 @@ class Cluster:
         self.network.partition([[number - 1 for number in group] for group in groups])
 
     def silence(self, sender: int, receivers: list[int]) -> None:
-        """What a node sends to these gets lost, until the network is healed."""
+        """Drop what a node sends to these receivers, until the network is healed."""
         self.catch_up()
         self.note(f"{sender} is not heard by " + ",".join(map(str, sorted(receivers))))
         self.network.silence(sender - 1, [receiver - 1 for receiver in receivers])
@@ -530,12 +530,12 @@ class Cluster:
         return True
 
     def confirm(self, wanted: int) -> None:
-        """From here on writes are confirmed by so many replicas, and none of them may be lost."""
+        """From now on `wanted` replicas confirm each write, and no confirmed write may be lost."""
         self.confirmations = Confirmations(wanted)
         self._confirm()
 
     def hold_keys(self, wanted: int) -> None:
-        """From here on clients write keys, none of which may be lost that so many replicas have had."""
+        """From now on clients write keys, and no key that `wanted` replicas have had may be lost."""
         self.keys = Keys(self, wanted, Random(self.rng.getrandbits(64)))
         self.keys.write()
 
@@ -545,7 +545,7 @@ class Cluster:
         self.agenda.after(confirmations.SAMPLE_MS, self._confirm)
 
     def catch_up(self) -> None:
-        """Let replication run up to now, before something changes who reaches whom."""
+        """Bring replication up to date; call this before connectivity changes."""
         for node in self.nodes:
             if node.life is not None:
                 node.life.host.catch_up()
@@ -556,7 +556,7 @@ class Cluster:
         self.agenda.run_until(self.agenda.now_ms + for_ms)
 
     def advance_until(self, done: Callable[[], bool], within_ms: int, step_ms: int = 50) -> bool:
-        """Let time pass until `done`; whether it came to that."""
+        """Advance time until `done`; returns whether that happened within `within_ms`."""
         deadline_ms = self.agenda.now_ms + within_ms
         while not done():
             if self.agenda.now_ms >= deadline_ms:
@@ -572,7 +572,7 @@ class Cluster:
         life.carry_out()
 
     def try_failover(self, number: int, mode: FailoverMode) -> bool:
-        """CLUSTER FAILOVER at a replica; whether the node accepted the order."""
+        """CLUSTER FAILOVER on a replica; returns whether the node accepted the command."""
         try:
             self.act(number, lambda core, now_ms: core.failover(mode, now_ms))
         except ClusterError as refusal:
@@ -581,7 +581,7 @@ class Cluster:
         return True
 
     def settle(self, within_ms: int) -> str | None:
-        """End all faults, start what is down, and wait for rest; what is not at rest by then, if anything."""
+        """End all faults, restart dead nodes and let the cluster settle; returns any remaining difference."""
         self.strike = None
         self.network.weather = Weather()
         self.heal()
@@ -597,7 +597,7 @@ class Cluster:
         return unsettled(self.cores())
 
     def _close_slots(self) -> None:
-        """End migrations nobody will finish, as an operator would: an importing node heeds no claims."""
+        """Close abandoned migrations, as an operator would, because an importing node ignores claims."""
         for node in self.nodes:
             assert node.life is not None
             state = node.life.core.state
@@ -606,7 +606,7 @@ class Cluster:
                     self.act(node.number, partial(_set_stable, slot))
 
     def _cover_slots(self) -> None:
-        """A slot that is nobody's after a move goes to who has most of its keys, as `ctl` does it."""
+        """Give each slot left unowned by a move to the node with most of its keys, as `ctl` does."""
         lives = [node.life for node in self.nodes if node.life and node.life.core.state.me.is_primary]
         owned = SlotSet.joined(life.core.state.me.slots for life in lives)
         for slot in self.moved - owned:
@@ -619,7 +619,7 @@ class Cluster:
         self.safety.sample(self.cores())
         self.agenda.after(SAMPLE_MS, self._sample)
 
-    # --- telling -------------------------------------------------------------------------------------------
+    # --- tracing -------------------------------------------------------------------------------------------
 
     def encode(self, message: Message) -> bytes:
         """A broadcast is one message on many links, and is encoded once."""
@@ -637,7 +637,7 @@ class Cluster:
         """Look at a message that is about to be sent. Raises InvariantError."""
         self.digest = crc32(frame, self.digest)
         if isinstance(effect.message, Ping):
-            return  # no rule is about heartbeats, and there is nothing to tell
+            return  # no rule concerns heartbeats, and they are not traced
         node = life.node
         self.safety.about_to_send(node.number, life.peer(effect.link), effect.message, node.disk.durable)
         self.observe(life, effect)
@@ -648,7 +648,7 @@ class Cluster:
         self.trace.append(f"{seconds:10.3f}  {text}")
 
     def _describe(self, life: Life, effect: Effect) -> str | None:
-        """What of an effect is worth a line in the trace."""
+        """The effect's line in the trace, or None if it is not worth one."""
         match effect:
             case Send(link, AuthAck(header)):
                 return f"votes for {life.peer(link)} in epoch {header.current_epoch}"

@@ -1,8 +1,8 @@
-"""Whether every write that a primary has confirmed is with whoever is elected in its place.
+"""Checks that an elected replica has every write that its primary confirmed.
 
-A primary that serves confirms what it has once so many of its replicas have it too: those that get its stream
-and may confirm it. How far that goes is looked at every few milliseconds, and compared with what a
-replica has at the moment of its election.
+A serving primary confirms its data once enough of its replicas have it too. Only replicas that receive its
+stream and may confirm are counted. The confirmed point is sampled every few milliseconds, and compared with a
+replica's data at the moment of its election.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SAMPLE_MS = 20
 
 
 def confirming(life: Life, running: list[Life]) -> int:
-    """How many replicas have what this primary has, and may say so."""
+    """How many replicas have this primary's data and may confirm it."""
     return sum(
         other.replication_source() is life.host and other.host.stream() is StreamState.UP
         for other in running
@@ -45,7 +45,7 @@ class Confirmations:
                 self.last[me.shard_id] = (life.host.history(), life.host.offset())
 
     def elected(self, life: Life) -> None:
-        """Raises InvariantError when it lacks a confirmed write."""
+        """Raises InvariantError if the elected node lacks a confirmed write."""
         shard_id = life.core.state.me.shard_id
         if shard_id in self.last and not life.host.has(*self.last[shard_id]):
             history, offset = self.last[shard_id]

@@ -1,13 +1,12 @@
-"""The data beside a simulated core: replication reduced to an offset.
+"""The data of a simulated node, with replication reduced to an offset.
 
-A primary that runs produces one byte a millisecond, unless its writes are held back. A replica that reaches
-its primary has its full copy after SYNC_MS and from then on its primary's offset; one that does not reach it
-stands still. Nothing is computed until somebody asks; `Cluster` asks on everybody's behalf (`catch_up`)
-before it changes who reaches whom.
+A running primary produces one byte a millisecond, unless its writes are paused. A replica that reaches its
+primary has a full copy after SYNC_MS, and from then on its primary's offset; otherwise its offset stands
+still. Offsets are computed lazily, so `Cluster` updates all hosts (`catch_up`) before connectivity changes.
 
-Who leads begins a new history where the one before ends, or where it stood in it; `past` tells all of them.
+A new primary starts a new history at its current offset in the previous one; `past` lists all histories.
 
-A host may have keys, too (`gossip.testing.keys`): numbers, by slot. A replica in step has its source's.
+A host may also have keys (`gossip.testing.keys`): numbers, by slot. A replica in sync has its source's keys.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ SYNC_MS = 100
 
 @dataclass
 class SimHost:
-    """What `gossip.settings.Host` asks for, in virtual time.
+    """Implements `gossip.settings.Host` in virtual time.
 
     `reach` returns the host that this one's replication stream comes from, or None when there is none.
-    `has_copy` says that it has data of its shard, `in_step` that its present primary has given it its own.
-    `past` are histories by name, each with the offset that it begins behind. `keys` is replaced as a whole.
+    `has_copy`: it has data of its shard. `in_step`: it has synced with its current primary.
+    `past` lists the histories as (id, start offset). `keys` is only ever replaced as a whole.
     """
 
     agenda: Agenda

@@ -1,9 +1,9 @@
 """A few cores in one process, coupled by handing messages over in memory.
 
-`InstantCluster` is the smallest adapter there is: no delay, no loss, one clock, effects carried out at once
-and in their order. What it can do to a node is what tests of single rules need: `kill` it (connections
-refused), `freeze` it (connections stay open, nothing is answered), cut pairs of nodes. Long stories with
-faults are the business of `gossip.testing.cluster`.
+`InstantCluster` is the smallest possible adapter: no delay, no loss, one clock, and effects carried out at
+once, in order. It offers the faults that tests of single rules need: `kill` a node (connections are refused),
+`freeze` it (connections stay open, nothing is answered), or `cut` pairs of nodes. For long scenarios with
+faults, use `gossip.testing.cluster`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ M = TypeVar("M", bound=Message)
 
 @dataclass
 class FakeHost:
-    """The data beside a core, as a test sets it."""
+    """A node's data, as set by a test."""
 
     processed: int = 100
     age_ms: int | None = 0
@@ -42,7 +42,7 @@ class FakeHost:
     in_step: int = 0
     holds: str = ""
     history_name: int = 1
-    link: StreamState | None = None  # instead of what `is_fed` says
+    link: StreamState | None = None  # overrides `is_fed`
     is_fed: Callable[[], bool] = lambda: False
 
     def offset(self) -> int:
@@ -107,7 +107,7 @@ class Resident:
         return [send.message for send in self.effects(Send) if isinstance(send.message, kind)]
 
     def header(self) -> Header:
-        """What it said of itself last."""
+        """The header of its last heartbeat."""
         return self.sent(Ping)[-1].header
 
     def logged(self, part: str) -> bool:
@@ -135,7 +135,7 @@ class InstantCluster:
         return self.start(settings, state, rng)
 
     def start(self, settings: Settings, state: ClusterState, rng: Random) -> Resident:
-        """A node with a past."""
+        """A node started from an existing state."""
         number = len(self.residents) + 1
         settings = settings.replace(port=7000 + number, bus_port=17000 + number)
         host = FakeHost()
@@ -166,7 +166,7 @@ class InstantCluster:
         )
 
     def join(self, *nodes: Resident) -> None:
-        """Introduce all to the first, and wait until everybody knows everybody's name and role."""
+        """Introduce all nodes to the first, and wait until each knows every other's id and role."""
         for other in nodes[1:]:
             self.order(nodes[0], nodes[0].core.meet, "127.0.0.1", other.me.port, other.me.bus_port)
         everybody = {node.id for node in nodes}
@@ -183,7 +183,7 @@ class InstantCluster:
     def cluster(self, primaries: int, replicas: int = 0, settings: Settings = SETTINGS) -> list[Resident]:
         """A cluster that is up: first the primaries, then their replicas, the first primary's first.
 
-        One of each kind is formed, and every test gets a copy of it.
+        Each configuration is formed only once, and every test gets a copy.
         """
         assert not self.residents
         vars(self).update(pickle.loads(_formed(primaries, replicas, settings)))
@@ -192,7 +192,7 @@ class InstantCluster:
         return list(self.residents)
 
     def form(self, primaries: int, replicas: int, settings: Settings) -> None:
-        """Make such a cluster here and now."""
+        """Form such a cluster from scratch, without the cache."""
         nodes = [self.add(settings) for _ in range(primaries * (1 + replicas))]
         for number, primary in enumerate(nodes[:primaries]):
             share = range(SLOT_COUNT * number // primaries, SLOT_COUNT * (number + 1) // primaries)
@@ -266,15 +266,15 @@ class InstantCluster:
         return again
 
     def revive(self, node: Resident) -> None:
-        """Something listens on the node's port again (with the memory of the one that died)."""
+        """The node listens on its port again, with the state it had when it died."""
         node.alive = True
 
     def freeze(self, node: Resident) -> None:
-        """The process stops: connections stay, what comes waits until `thaw`."""
+        """The process stops: connections stay open, and input waits until `thaw`."""
         node.frozen = True
 
     def thaw(self, node: Resident) -> None:
-        """The process goes on; what waited is delivered when time passes again."""
+        """The process resumes; its pending input is delivered when time next advances."""
         node.frozen = False
         self._queue.extend(self._held_back)
         self._held_back.clear()
@@ -369,7 +369,7 @@ class InstantCluster:
 
 @lru_cache
 def _formed(primaries: int, replicas: int, settings: Settings) -> bytes:
-    """All that an `InstantCluster` holds once it is up."""
+    """The pickled state of an `InstantCluster` once it is up."""
     cluster = InstantCluster()
     cluster.form(primaries, replicas, settings)
     return pickle.dumps(vars(cluster))

@@ -1,11 +1,11 @@
-"""Whether every key that a client was told to be safe is somewhere in the end.
+"""Checks that every key confirmed to a client still exists at the end.
 
-Clients write keys, which are numbers, to some slots. A key is safe when the slot's owner, and so many of its
-replicas as are wanted, have it; each node keeps its own on disk. Slots move while nodes die, and whoever
-loses a slot may be told to delete what it has of it. That must not be the last copy.
+Clients write keys, which are numbers, to some slots. A key is safe when the slot's owner and the required
+number of its replicas have it; each node keeps its keys on disk. Slots move while nodes die, and a node that
+loses a slot may be told to delete its keys of that slot. It must not delete the last copy.
 
-A key may end up at a node that does not own its slot, after a move that nobody has finished: an operator
-finds it there. A replica's copy does not count, as its primary's data replace it.
+After an unfinished move a key may end up on a node that does not own its slot. That is fine, since an
+operator finds it there. A replica's copy does not count, as its primary's data replaces it.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from gossip.testing.cluster import Cluster, Life
 
 WRITE_MS = 100
-SLOT_STEP = 512  # keys are in every so many'th slot
+SLOT_STEP = 512  # only every SLOT_STEP-th slot has keys
 COMPARE_MS = 200
 STOP_SHARE = 0.02
 
 
 class Keys:
-    """`safe` are keys by slot. What is written or moved is safe when `wanted` replicas have it."""
+    """`safe` holds the safe keys by slot. A written or moved key is safe once `wanted` replicas have it."""
 
     def __init__(self, cluster: Cluster, wanted: int, rng: Random) -> None:
         self._cluster = cluster
@@ -55,7 +55,7 @@ class Keys:
         self._cluster.agenda.after(WRITE_MS, self.write)
 
     def move(self, source: int, target: int, slots: Iterable[int]) -> bool:
-        """MIGRATE: the keys of these slots go from one node to another; whether all did."""
+        """MIGRATE: move the keys of these slots to another node; returns whether all of them moved."""
         for slot in slots:
             giver, taker = self._cluster[source].life, self._cluster[target].life
             if giver is None or taker is None or giver.paused or taker.paused:
@@ -70,7 +70,7 @@ class Keys:
             self._cluster.catch_up()
             giver.host.put(slot, stays)
             if stays:
-                return False  # whoever moves them has died
+                return False  # the tool that moves them has died
         return True
 
     def _may_take(self, taker: Life, slot: int) -> bool:
@@ -78,7 +78,7 @@ class Keys:
         return able and confirming(taker, self._running()) >= self._wanted
 
     def compare(self, life: Life, slots: SlotSet) -> None:
-        """Old keys were found in a node's files: those that their owner has are deleted."""
+        """Handle stale keys found in a node's files: delete those that the slot's owner has."""
         state = life.core.state
         if life.dead or not state.me.is_primary:
             return

@@ -1,4 +1,4 @@
-"""An operator who moves slots of a simulated cluster while it has faults, and does not look twice."""
+"""A careless operator who moves slots in a simulated cluster while it has faults."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ class Operator:
         self._node_timeout_ms = node_timeout_ms
 
     def move_slots(self, then: Callable[[], None] | None = None) -> None:
-        """From one primary to another, by single orders; a node that is down misses the last one.
+        """Move slots between two primaries with SETSLOT commands; a node that is down misses the last one.
 
-        With `then` the old owner's shard is cut off between the last key and the orders to hand over, and
-        `then` happens after the first of these.
+        With `then`, the old owner's shard is cut off between the last key and the hand-over commands, and
+        `then` runs after the first of those commands.
         """
         owners = [
             node.number
@@ -66,7 +66,7 @@ class Operator:
         self._cluster.agenda.after(self._outgrow_with(source) if then is not None else 0, hand_over)
 
     def _hand_over(self, source: int, target: int, moved: list[int], then: Callable[[], None] | None) -> None:
-        """The target first, as all tools do: it must claim the slots before the source lets go of them."""
+        """The target goes first, as in all tools: it must claim the slots before the source gives them up."""
         knows = self._cluster.keys is not None or self._is_acquainted(target, source)
         if knows and self._order(target, SlotAction.NODE, moved, target):
             if then is not None:
@@ -74,7 +74,7 @@ class Operator:
             self._order(source, SlotAction.NODE, moved, target)
 
     def _is_acquainted(self, number: int, other: int) -> bool:
-        """Whether a node knows another's config epoch, as ctl sees to."""
+        """Whether a node knows another's config epoch, which `ctl` ensures."""
         life, others = self._cluster[number].life, self._cluster[other].life
         if life is None or others is None:
             return False
@@ -82,7 +82,7 @@ class Operator:
         return seen is not None and seen.config_epoch == others.core.state.me.config_epoch
 
     def _order(self, number: int, action: SlotAction, slots: list[int], peer: int) -> bool:
-        """CLUSTER SETSLOT at a node for some slots; whether it ran, agreed and lived to say so."""
+        """CLUSTER SETSLOT on a node for some slots; returns whether it was up, accepted them and survived."""
         name = self._cluster.name_of(peer)
         for slot in slots:
             life = self._cluster[number].life
@@ -100,15 +100,15 @@ class Operator:
     # Epochs that nobody has heard of
 
     def outgrow(self) -> None:
-        """Some shard is cut off, and its nodes replace each other there by force: it comes back with an epoch
-        that nobody has heard of.
+        """Cut off a random shard, whose nodes then force fail-overs between themselves. The shard comes back
+        with an epoch that nobody has heard of.
         """
         numbers = [node.number for node in self._cluster.nodes]
         self._outgrow_with(self._rng.choice(numbers))
 
     def _outgrow_with(self, number: int) -> int:
-        """That of a node; how many milliseconds it takes. With a third node in it, this might lose what that
-        one alone has confirmed.
+        """`outgrow` for this node's shard; returns how many milliseconds it takes. Only for shards of two
+        nodes, since writes confirmed only by a third node might be lost.
         """
         life = self._cluster[number].life
         shard = [] if life is None else [life.core.state.me, *life.core.state.shard()]
@@ -126,7 +126,7 @@ class Operator:
         return took_ms
 
     def _take_over(self, number: int) -> None:
-        """Only a replica that has all that its primary has."""
+        """FAILOVER TAKEOVER, but only on a replica that has all its primary's data."""
         life = self._cluster[number].life
         if life is None or life.paused or life.core.state.me.is_primary:
             return

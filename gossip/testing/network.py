@@ -1,20 +1,20 @@
-"""A network between simulated processes, with the manners of TCP.
+"""A network between simulated processes that behaves like TCP.
 
 What is sent on a connection arrives whole and in order or not at all, so the faults here are those that TCP
 lets through:
 
     delay      every segment takes a random time, none overtakes another
-    loss       a lost segment is sent again later: it and all behind it are late
+    loss       a lost segment is resent later, which also delays all segments after it
     reset      a connection breaks and both ends learn of it
     partition  segments wait until the network heals, connection attempts too (SYN is repeated)
     crash      the kernel of a killed process closes its connections, and refuses new ones
     power off  the machine is silent; a connection it had is reset by the first segment after it is back
 
-A stopped process still has a kernel, which accepts connections and takes segments for it: what arrives is
-handed to the process (`Process.deliver`), which queues it.
+A stopped process still has a kernel, which accepts connections and receives segments for it. They are handed
+to the process (`Process.deliver`), which queues them.
 
 All randomness comes from the `Random` handed in, and nothing iterates over a set, so a seed determines a run.
-What is still to happen is held as `partial`s, not as closures, so that a network can be pickled.
+Pending actions are `partial`s, not closures, so that a network can be pickled.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Address = tuple[str, int]
 
 
 class Process(Protocol):
-    """One life of a node, as the network sees it."""
+    """One run of a node's process, as the network sees it."""
 
     machine: int
 
@@ -74,7 +74,7 @@ class End:
 
 @dataclass(slots=True)
 class Weather:
-    """The faults that befall every segment, unless a test changes them."""
+    """The delay, loss rate and reset rate that apply to every segment; tests may change them."""
 
     delay_ms: tuple[int, int] = (1, 3)
     loss: float = 0.0
@@ -94,10 +94,10 @@ class Network:
         self._listeners: dict[Address, Process] = {}
         self._machines: dict[Address, int] = {}
         self._ips: dict[int, str] = {}
-        self._ends: dict[End, None] = {}  # those that are not closed, oldest first
+        self._ends: dict[End, None] = {}  # the ends that are not closed, oldest first
 
     def add_machine(self) -> None:
-        """One more, on the side of those that no partition has named."""
+        """Add a machine, in the group of machines that no partition has named."""
         self._groups.append(0)
         self._powered.append(True)
 
@@ -112,16 +112,16 @@ class Network:
         self._release()
 
     def silence(self, sender: int, receivers: list[int]) -> None:
-        """What a machine sends to these gets lost; it hears them all the same."""
+        """Drop what a machine sends to these receivers; it still hears them."""
         self._mute = {(sender, receiver) for receiver in receivers}
 
     def heal(self) -> None:
-        """Make one network of all machines again."""
+        """Remove all partitions and one-way losses."""
         self._mute = set()
         self.partition([])
 
     def _release(self) -> None:
-        """Send again what waited; what still cannot pass waits anew."""
+        """Resend the stalled segments; those that still cannot pass stall again."""
         for end in list(self._ends):
             if not end.stalled:
                 continue
@@ -143,7 +143,7 @@ class Network:
     # --- processes -----------------------------------------------------------------------------------------
 
     def place(self, address: Address, machine: int) -> None:
-        """Say which machine an address is of; a machine's last one is where its connections come from."""
+        """Assign an address to a machine; its latest address is the source of its connections."""
         self._machines[address] = machine
         self._ips[machine] = address[0]
 
@@ -273,7 +273,7 @@ class Network:
     # --- segments ------------------------------------------------------------------------------------------
 
     def _carry(self, sender: End, receiver: End, action: Callable[[], None]) -> None:
-        """Run the action when a segment sent now arrives, behind all segments before it."""
+        """Run the action when a segment sent now arrives, after all earlier segments."""
         due_ms = max(self._agenda.now_ms + self._delay_ms(), receiver.arrives_ms)
         receiver.arrives_ms = due_ms
         self._agenda.at(due_ms, partial(self._arrive_or_stall, sender, receiver, action))

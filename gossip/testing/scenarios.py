@@ -1,19 +1,19 @@
 """Scenarios that a person can read: a small language for what happens to a simulated cluster.
 
-One step a line; `#` begins a comment. First the cluster, then what happens to it:
+One step per line; `#` starts a comment. First the cluster, then what happens to it:
 
-    nodes 6                      its machines, numbered from 1; `nodes 6 fresh`: strangers without slots
+    nodes 6                      its machines, numbered from 1; `nodes 6 fresh`: unconnected, without slots
     replicas 1                   a formed cluster's replicas per primary; the first nodes are the primaries
-    seed 7                       of the network's delays and the cores' choices
+    seed 7                       seeds the network's delays and the cores' choices
     set node_timeout_ms 2000     any field of `gossip.settings.Settings`
     delay 1..3ms                 how long a segment takes
 
     advance 5s                   let time pass (`200ms`, `2m`)
     crash 1 · power-off 1 · start 1..6
     move 1..6 · rotate 1..6      machines that are down get new addresses; each gets the next one's
-    copy 1,2                     what is on their disks is started on machines of its own, 7 and 8
+    copy 1,2                     starts copies of their disks on new machines, 7 and 8
     pause 2 [5s] · resume 2      SIGSTOP and SIGCONT
-    partition 1,2 | 3..6         nodes not named are together on a further side
+    partition 1,2 | 3..6         the nodes not named form one more side
     heal
     meet 1 2 · forget 1 3        node 1 is told to meet 2, to forget 3
     slots 1 0-5460 · replicate 4 1 · failover 4 [force|takeover]
@@ -24,7 +24,7 @@ One step a line; `#` begins a comment. First the cluster, then what happens to i
     expect sees 2 1 fail         or pfail, up, nothing
     expect owner 0 4             all running nodes say that node 4 owns slot 0
     expect settled               see `gossip.testing.checkers`
-    within 5s expect …           let time pass until it is so
+    within 5s expect …           let time pass until the expectation holds
 
     watch                        from here on, what happens is compared …
     trace                        … with the lines that follow, to the end of the file
@@ -56,7 +56,7 @@ class ScenarioError(Exception):
 
 
 def run(text: str) -> Cluster:
-    """Play a scenario. Raises ScenarioError for a line not understood, AssertionError for an expectation.
+    """Play a scenario. Raises ScenarioError for an invalid line, AssertionError for a failed expectation.
 
     Both name the line; a failure carries the end of the trace as a note.
     """
@@ -84,7 +84,7 @@ def _take(scenario: Scenario, number: int, step: str) -> None:
 
 
 class Scenario:
-    """One run; `cluster` comes into being with the first step that is no preparation."""
+    """One run; `cluster` is created at the first step that is not a preparation."""
 
     def __init__(self) -> None:
         self._node_count = 6
@@ -156,7 +156,7 @@ class Scenario:
             raise ScenarioError("no such step")
 
     def compare(self, expected: list[str]) -> None:
-        """The trace since `watch` is this. Raises AssertionError with what happened."""
+        """Check the trace since `watch` against `expected`. Raises AssertionError with the actual trace."""
         lines = [line.split(maxsplit=1)[1] for line in list(self.cluster.trace)[self._watched_from :]]
         happened = [line for line in lines if " logs: " not in line]
         assert happened == expected, "the trace is\n" + "\n".join(happened)

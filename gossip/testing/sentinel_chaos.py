@@ -1,4 +1,4 @@
-"""Random faults for sentinels and their servers, drawn from a seed; whole runs of them (`play`)."""
+"""Random faults for sentinels and their servers, drawn from a seed, and complete runs with them (`play`)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NOTED_LINES = 80
 
 
 def play(seed: int, chaos_ms: int = 20_000) -> Site:
-    """One primary, replicas and sentinels; a hard life, and then peace, in which all must find together.
+    """Run one primary with replicas and sentinels through random faults; afterwards all must converge.
 
     Raises InvariantError, with the seed and the end of the trace as notes.
     """
@@ -42,9 +42,9 @@ def play(seed: int, chaos_ms: int = 20_000) -> Site:
 
 
 def replace_primary(seed: int, *, pause: bool) -> int:
-    """On a calm day the primary dies, or is paused: after how many milliseconds all sentinels know another.
+    """Kill or pause the primary of a healthy site; returns the milliseconds until all sentinels switch.
 
-    Raises InvariantError when it takes long, or another fail-over follows.
+    Raises InvariantError if that takes too long, or if another fail-over follows.
     """
     rng = Random(seed)
     settings: Lines = [("down-after-milliseconds", NAME, str(_CALM_DOWN_AFTER_MS))]
@@ -64,7 +64,7 @@ def replace_primary(seed: int, *, pause: bool) -> int:
 
 
 def settle(site: Site) -> None:
-    """Ends all faults. Raises InvariantError when that does not help."""
+    """Ends all faults. Raises InvariantError if the site still does not settle."""
     site.heal()
     for process in (*site.servers, *site.sentinels):
         site.go_on(process)
@@ -77,7 +77,7 @@ def settle(site: Site) -> None:
 
 
 def start_again(site: Site, process: Process, age: int = 0) -> None:
-    """A process that is dead: a server as what it was, a sentinel with its file or an old one."""
+    """Restart a dead process: a server in its previous role, a sentinel with its file or an older one."""
     if process.life:
         return
     if isinstance(process, Server):
@@ -87,13 +87,13 @@ def start_again(site: Site, process: Process, age: int = 0) -> None:
 
 
 class Chaos:
-    """One fault after the other, several at a time; each ends by itself, or with `settle`."""
+    """Injects faults one after another, so that several overlap; each ends by itself, or with `settle`."""
 
     def __init__(self, site: Site, rng: Random, down_after_ms: int) -> None:
         self._site = site
         self._rng = rng
         self._scale_ms = down_after_ms
-        # Whatever these forget, a majority remembers each election; no rule can help when it does not.
+        # Only a minority may lose state, so a majority remembers each election; otherwise no rule can help.
         self._forgetful = rng.sample(site.sentinels, (len(site.sentinels) - 1) // 2)
         self._faults: tuple[Callable[[], None], ...] = (
             self._kill,

@@ -1,10 +1,10 @@
-"""Sentinels and the servers they watch in virtual time, as `gossip.testing.cluster` has clusters.
+"""Simulates sentinels and their servers in virtual time, as `gossip.testing.cluster` does for clusters.
 
-Servers know no data, only what a sentinel asks about: a role, whom they follow, an offset that grows at the
-primary and is copied by whoever is connected to it. Connections behave as TCP's: what is sent to a process
-that is paused or cut off waits, and arrives in order when it can; one that is dead refuses.
+Servers hold no data, only what a sentinel asks about: a role, a primary, and an offset that grows on the
+primary and is copied by connected replicas. Connections behave like TCP: data sent to a paused or cut-off
+process waits and later arrives in order, and a dead process refuses connections.
 
-Checked all the time: no epoch has two leaders for one primary. `settled` says what is still wrong at the end.
+Checked at all times: no epoch has two leaders for one primary. `unsettled` says what is wrong at the end.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Lines = list[tuple[str, ...]]
 
 
 class Process:
-    """Whatever can crash, be paused and be cut off. `life` is new with every start, 0 while it is dead."""
+    """Anything that can crash, be paused or be cut off. `life` changes with every start; 0 while dead."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -44,10 +44,10 @@ class Process:
         self.life = 0
         self.starts = 0
         self.paused = False
-        self.waiting: list[Callable[[], None]] = []  # what it has to do when it goes on
+        self.waiting: list[Callable[[], None]] = []  # actions to run when it resumes
 
     def do(self, action: Callable[[], None]) -> None:
-        """Now, or as soon as it is not paused; never when it dies before."""
+        """Run the action now, or as soon as the process resumes; never if it dies first."""
         if not self.life:
             return
         if self.paused:
@@ -66,7 +66,7 @@ class Server(Process):
 
 
 class Connection:
-    """Of a sentinel's link. `out` waits for the way to be open."""
+    """The connection of a sentinel's link. `out` queues data until the target is reachable."""
 
     def __init__(self, sentinel: Watcher, link: LinkId, target: Process) -> None:
         self.sentinel = sentinel
@@ -82,7 +82,7 @@ class Connection:
 
 
 class Watcher(Process):
-    """A sentinel with its disk: the versions of its file, the last one last."""
+    """A sentinel with its disk, which holds every version of its file, newest last."""
 
     core: Sentinel
 
@@ -90,7 +90,7 @@ class Watcher(Process):
         super().__init__(number)
         self.files = [lines]
         self.connections: dict[LinkId, Connection] = {}
-        self.tick_ms = NEVER_MS  # when the core is next told that time has passed
+        self.tick_ms = NEVER_MS  # the time of the core's next tick
 
 
 class Site:
@@ -107,7 +107,7 @@ class Site:
         self.by_address: dict[Address, Process] = {
             process.address: process for process in (*self.servers, *self.sentinels)
         }
-        self.cut: frozenset[int] = frozenset()  # these are apart from all others
+        self.cut: frozenset[int] = frozenset()  # these are partitioned from all others
         self.leaders: dict[int, str] = {}
         self.trace: deque[str] = deque(maxlen=400)
         for server in self.servers:
@@ -133,7 +133,7 @@ class Site:
         self.note(f"server {server.number} starts, follows {follows}")
 
     def start_sentinel(self, sentinel: Watcher, age: int = 0) -> None:
-        """With its file, or with the one of `age` versions ago."""
+        """Start a sentinel with its current file, or with the file of `age` versions ago."""
         sentinel.starts += 1
         sentinel.life = sentinel.starts
         sentinel.paused, sentinel.waiting = False, []
@@ -193,7 +193,7 @@ class Site:
         return self.rng.choice((0, 1, 1, 2, 5, 30))
 
     def _send(self, connection: Connection, action: Callable[[], None]) -> None:
-        """Has the target do something, in the order of sending."""
+        """Runs an action on the target, in the order of sending."""
         connection.out.append(action)
         self._flush(connection)
 
@@ -210,7 +210,7 @@ class Site:
             connection.target.do(action)
 
     def _tell(self, connection: Connection, happened: Callable[[Sentinel, int], None]) -> None:
-        """Something comes back to the sentinel."""
+        """Delivers a reply or an event to the sentinel."""
 
         def deliver() -> None:
             if not connection.is_closed and connection.sentinel.life == connection.ends[0]:
@@ -240,7 +240,7 @@ class Site:
             self.agenda.at(due_ms, partial(self._tick, sentinel, life, due_ms))
 
     def _tick(self, sentinel: Watcher, life: int, due_ms: int) -> None:
-        """An earlier deadline may have come up since, and have its own."""
+        """Skips a tick that an earlier deadline has superseded."""
         if sentinel.life == life and sentinel.tick_ms == due_ms:
             sentinel.tick_ms = NEVER_MS
             sentinel.do(partial(self._input, sentinel, lambda core, now_ms: core.tick(now_ms)))
@@ -283,7 +283,7 @@ class Site:
         sentinel.connections[effect.link] = connection
         if not target.life:
             self._tell(connection, lambda core, now_ms: core.failed(effect.link, now_ms, refused=True))
-        else:  # the kernel accepts for a process that is paused, too; one that is cut off says nothing
+        else:  # the kernel also accepts for a paused process; a cut-off one never answers
             self._tell(connection, lambda core, now_ms: core.opened(effect.link, now_ms))
 
     # What servers and sentinels answer
@@ -356,7 +356,7 @@ class Site:
                     self._break(connection)
 
     def _hand_over(self, connection: Connection, server: Server, effect: effects.HandOver) -> None:
-        """FAILOVER TO: refused when there is no such replica, given up when it cannot be reached."""
+        """FAILOVER TO: refused if there is no such replica, abandoned if the replica is unreachable."""
         link = connection.link
         replica = self.by_address[effect.replica]
         assert isinstance(replica, Server)
@@ -392,7 +392,7 @@ class Site:
     # Operators, and the end
 
     def order_failover(self, sentinel: Watcher) -> None:
-        """SENTINEL FAILOVER at a sentinel that runs."""
+        """SENTINEL FAILOVER on a running sentinel."""
         self.note(f"{sentinel.number} is told to fail over")
         try:
             sentinel.core.failover(NAME, self.agenda.now_ms)
@@ -401,7 +401,7 @@ class Site:
         self._carry_out(sentinel)
 
     def unsettled(self) -> str | None:
-        """What is not as it should be when all is well; None when nothing is."""
+        """The first difference from a settled site; None if there is none."""
         found = {sentinel.core.state.masters[NAME].address for sentinel in self.sentinels}
         if len(found) != 1:
             return f"the sentinels know of {len(found)} primaries"

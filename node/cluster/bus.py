@@ -1,12 +1,12 @@
 """The cluster bus on sockets: links opened and accepted, frames in and out.
 
-The bus carries out what the core wants (open, send, close) and reports what happened (`Events`); it decides
-nothing. Each link has one task that reads. Sending tries the socket at once; what it does not take is
-queued, and a second task writes it when the socket is ready, so one slow peer delays nobody.
+The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
+nothing. Each link has one reading task. A send tries the socket at once. Bytes that the socket does not take
+are queued, and a second task writes them when the socket is ready, so one slow peer delays nobody.
 
-With tls-cluster a link begins with a handshake, in which both nodes show certificates. An accepted link is
-told of when it is over, and at most HANDSHAKES_MAX are accepted and not through with it: more wait in the
-kernel's queue.
+With tls-cluster a link starts with a handshake in which both nodes present certificates. An accepted link is
+reported only after its handshake. At most HANDSHAKES_MAX accepted handshakes are in progress; further
+connections wait in the kernel's queue.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ class Events(Protocol):
 
 
 class Secure(Protocol):
-    """A plain connection, `opened` by us or accepted → the one over TLS; None where links are plain."""
+    """Wraps a plain connection, `opened` by us or accepted, in TLS; returns None if the bus is plain."""
 
     def __call__(self, plain: socket.socket, /, *, opened: bool) -> TlsSocket | None: ...
 
 
 class BusLink:
-    """One connection; `scope` ends its tasks, `reader` is there once messages may come."""
+    """One connection; `scope` cancels its tasks, and `reader` is set once messages may arrive."""
 
     __slots__ = ("out", "reader", "scope", "socket", "writing")
 
@@ -63,8 +63,8 @@ class BusLink:
 
 
 class Bus:
-    """All links of this node. `limit_exceeded_count` counts links closed for their send buffer; `warn` hears
-    of handshakes that fail, of those with one peer once for each reason.
+    """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
+    `warn` is called for failed handshakes, once per peer and reason.
     """
 
     def __init__(
@@ -83,7 +83,7 @@ class Bus:
         self._source_address = source_address
         self._secure = secure
         self._warn = warn
-        self._warned: dict[str, str] = {}  # why handshakes with a peer failed last
+        self._warned: dict[str, str] = {}  # by peer: why the last handshake failed
         self._may_accept = trio.Semaphore(HANDSHAKES_MAX)
         self._nursery: trio.Nursery | None = None
         self._links: dict[LinkId, BusLink] = {}
@@ -146,8 +146,8 @@ class Bus:
                 link.socket.close()
 
     def hear(self) -> None:
-        """Reports what has arrived on open links, for who keeps the tasks from running. Links that end
-        meanwhile, and new ones, are left to the tasks.
+        """Polls the open links, for a caller that is blocking the event loop. Closed links and new ones are
+        left to the tasks.
         """
         for link_id, link in list(self._links.items()):
             if link.socket is None or link.reader is None:
@@ -155,7 +155,7 @@ class Bus:
             try:
                 data = link.socket.recv(READ_BYTES)
             except OSError:
-                continue  # nothing yet, or an end that the reading task meets
+                continue  # no data yet, or an error that the reading task will meet too
             try:
                 for message in link.reader.feed(data):
                     self._events.received(link_id, message)
@@ -165,7 +165,7 @@ class Bus:
                 self._events.bad_frame(link_id, str(wrong))
 
     def send_buffer_bytes(self, link_id: LinkId) -> int:
-        """What waits to be sent on a link (CLUSTER LINKS)."""
+        """The bytes waiting to be sent on a link (CLUSTER LINKS)."""
         link = self._links.get(link_id)
         return len(link.out) if link is not None else 0
 
@@ -225,7 +225,7 @@ class Bus:
             self._begin(peer, peer_ip, local_ip)
 
     def _note(self, what: str, failure: str) -> None:
-        """Links are tried again and again: a failure is told when it is not what happened last time."""
+        """Warns of a failure only if it differs from the last one, since links are retried constantly."""
         if not failure:
             self._warned.pop(what, None)
         elif self._warned.get(what) != failure:
@@ -279,7 +279,7 @@ class Bus:
         return failure
 
     async def _read(self, link_id: LinkId, link: BusLink) -> None:
-        """Reads messages until the link ends; reports an end that is not our own doing."""
+        """Reads messages until the link ends; reports the end unless we closed the link ourselves."""
         assert link.socket is not None
         link.reader = reader = wire.FrameReader()
         try:
@@ -287,11 +287,11 @@ class Bus:
                 end_s = time.monotonic() + SLICE_S
                 for message in reader.feed(data):
                     self._events.received(link_id, message)
-                    if time.monotonic() > end_s:  # published to very many, say
+                    if time.monotonic() > end_s:  # for example, a PUBLISH to very many subscribers
                         await trio.lowlevel.checkpoint()
                         end_s = time.monotonic() + SLICE_S
                     if link_id not in self._links:
-                        return  # closed by what the message brought
+                        return  # handling the message closed the link
             reader.end()
         except WireError as wrong:
             if link_id in self._links:
@@ -319,7 +319,7 @@ class Bus:
 
 
 async def _shaken(peer: TlsSocket) -> str:
-    """Does the handshake; returns why it failed, "" when it did not."""
+    """Does the TLS handshake; returns why it failed, or "" on success."""
     try:
         while events := peer.handshake():
             if events == select.EPOLLOUT:
@@ -334,7 +334,7 @@ async def _shaken(peer: TlsSocket) -> str:
 
 
 async def _received(peer: socket.socket | TlsSocket) -> bytes:
-    """The next bytes; none at the peer's end."""
+    """The next bytes; empty when the peer has closed."""
     while True:
         if not (isinstance(peer, TlsSocket) and peer.holds_data):
             await trio.lowlevel.wait_readable(peer)

@@ -1,16 +1,16 @@
-"""How a client is told to find other nodes: by address, by host name, or on the host it used already.
+"""How clients are directed to other nodes: by IP address, by host name, or to the host they already used.
 
-cluster-preferred-endpoint-type decides, one word for all clients. Where an address is told, it is the one the
-node announces for clients of that IP version (cluster-announce-client-ipv4, -ipv6), else the one the nodes
-themselves use; and so with the port (cluster-announce-client-port, -tls-port). That is not enough where nodes
-are reached by two ways: in a container network by their addresses there, from outside by published ports
-under another name. So clients of the networks in cluster-inside-networks are told the addresses and ports the
-nodes themselves use, whatever others are told.
+cluster-preferred-endpoint-type decides, with one value for all clients. The address given is the one that the
+node announces for clients of that IP version (cluster-announce-client-ipv4, -ipv6), or else the one the nodes
+use among themselves. The same goes for the port (cluster-announce-client-port, -tls-port). That is not enough
+when nodes are reachable in two ways: by internal addresses in a container network, and from outside by
+published ports under another name. So clients in cluster-inside-networks always get the addresses and ports
+that the nodes use among themselves.
 
-A client that came by TLS is told TLS ports, any other plain ones.
+A TLS client gets TLS ports, and any other client gets plain ones.
 
-Source: redis.conf on cluster-preferred-endpoint-type, valkey.conf on cluster-announce-client-ipv4; the last
-directive is our own.
+Source: redis.conf on cluster-preferred-endpoint-type, valkey.conf on cluster-announce-client-ipv4;
+cluster-inside-networks is our own.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ BY_ADDRESS = "ip"
 
 
 class Audience(NamedTuple):
-    """Whom we tell: `kind` is `ip`, `hostname` or `unknown-endpoint`; `inside` are clients in the nodes' own
-    network, `over_ipv6` those that came by IPv6, and `over_tls` those that came by TLS; `tls_first` says that
-    nodes name their TLS ports first.
+    """A class of clients that get the same endpoints. `kind` is `ip`, `hostname` or `unknown-endpoint`.
+    `inside`: they are in the nodes' own network. `over_ipv6` and `over_tls`: how they connected. `tls_first`:
+    nodes announce their TLS ports first.
     """
 
     kind: str
@@ -45,7 +45,7 @@ class Audience(NamedTuple):
         return self.ip(member) if self.kind == BY_ADDRESS else None
 
     def port(self, member: Member) -> int:
-        """The port of the client's kind."""
+        """The TLS port or the plain port, matching the client's connection."""
         announced = self.announced_ports(member)[self.over_tls]
         return announced or member.port_of(second=self.over_tls != self.tls_first)
 
@@ -58,18 +58,18 @@ class Audience(NamedTuple):
         return announced or plain, announced_tls or tls
 
     def announced_ports(self, member: Member) -> tuple[int, int]:
-        """Those that it announces for these clients alone."""
+        """The plain and TLS ports that the member announces specially for these clients; 0 is none."""
         return (0, 0) if self.inside else (member.client_port, member.client_tls_port)
 
     def ip(self, member: Member) -> str:
-        """The address."""
+        """The member's IP address for these clients."""
         if self.inside:
             return member.ip
         return (member.client_ipv6 if self.over_ipv6 else member.client_ipv4) or member.ip
 
 
 def audience(config: Config, client_address: bytes, *, over_tls: bool = False) -> Audience:
-    """What a client at `host:port` (`[v6]:port`) is told by."""
+    """The audience of a client at `host:port` (`[v6]:port`)."""
     networks, tls_first = config[CLUSTER_INSIDE_NETWORKS], config[TLS_CLUSTER]
     if networks and _is_in(networks, client_address):
         return Audience(BY_ADDRESS, inside=True, over_tls=over_tls, tls_first=tls_first)

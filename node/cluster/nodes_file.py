@@ -1,18 +1,17 @@
 """nodes.conf on disk: read once, held under a lock while the node lives, replaced atomically.
 
-A new version is written beside the old one, synced, and renamed over it, and then the directory is synced:
-a crash at any moment leaves the old version or the new one, whole. The lock (flock, as redis-server takes
-it) is on the file itself; since each version is another file, the new one is locked before it gets the
-name, so no moment is without a lock.
+A new version is written beside the old one, synced, and renamed over it, and then the directory is synced.
+A crash at any moment leaves either the old version or the new one intact. The lock (flock, as in
+redis-server) is on the file itself. Each version is a new file, so it is locked before the rename, and the
+path is never unlocked.
 
-A version that need not be safe from a crash of the machine at once is written without a sync, and synced by a
-thread a little later (`syncing`): the disk takes milliseconds for it, and nobody has to wait for them. Old
-versions are closed there too, since the kernel lets go of a file only when what it began to write of it is on
-the disk.
+A version that need not survive a machine crash at once is written without a sync, and a thread syncs it a
+little later (`syncing`), so nobody waits milliseconds for the disk. That thread also closes old versions,
+since the kernel releases a file only after its pending writes have reached the disk.
 
-Where only single slots have changed, a line for each is added to the version that stands there (`add`), which
-takes a hundredth of the time and waits for no disk (`node.cluster.room`); before the next sync, or when the
-node ends, they give way to a new version.
+When only single slots have changed, one line per slot is appended to the current version (`add`). That takes
+a hundredth of the time and never waits for the disk (`node.cluster.room`). A new version replaces these lines
+before the next sync, or when the node exits.
 
 Source: redis.conf, cluster-config-file.
 """
@@ -32,7 +31,7 @@ from node.cluster.room import Room
 
 RETIRED_MAX = 64
 ADDED_MAX = 64
-"""More lines than these at once cost more than a new version."""
+"""Appending more lines than this at once costs more than a new version."""
 
 
 class NodesFileError(Exception):
@@ -48,7 +47,7 @@ class NodesFile:
         self.path = path
         self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
-        self._room: Room | None = None  # for lines that are added to the present version
+        self._room: Room | None = None  # preallocated space for lines appended to the current version
         self._before_sync = before_sync  # called in the thread that syncs
 
     def load(self, now_ms: int, rng: Random) -> ClusterState | None:
@@ -74,7 +73,7 @@ class NodesFile:
             ) from wrong
 
     def save(self, state: ClusterState, *, fsync: bool) -> None:
-        """Replaces the file. Raises NodesFileError when the disk refuses; the old version then remains."""
+        """Replaces the file. Raises NodesFileError on a disk error; the old version then remains."""
         temporary = f"{self.path}.{os.getpid()}.tmp"
         descriptor = -1
         try:
@@ -103,8 +102,8 @@ class NodesFile:
         self._leave_room()
 
     def add(self, state: ClusterState, slots: Sequence[int]) -> None:
-        """Adds what holds for these slots, the only ones that have changed since `save`, without a sync.
-        Raises NodesFileError when the disk refuses.
+        """Appends the state of these slots, the only changes since `save`, without a sync.
+        Raises NodesFileError on a disk error.
         """
         if len(slots) <= ADDED_MAX:
             with suppress(OSError):
@@ -112,12 +111,12 @@ class NodesFile:
                     self._room = Room(self._descriptor)
                 if self._room.add(nodes_conf.added_lines(state, slots)):
                     return
-        self.save(state, fsync=False)  # which says what is wrong, if it is not over
+        self.save(state, fsync=False)  # this raises if a disk error persists
 
     def syncing(self, state: ClusterState) -> Callable[[], None]:
-        """What syncs the version that stands there now, for a thread to call. Both raise NodesFileError."""
+        """A function that syncs the current version, for a thread to call. Both raise NodesFileError."""
         self._take_in_additions(state)
-        descriptor = os.dup(self._descriptor)  # which another version may close meanwhile
+        descriptor = os.dup(self._descriptor)  # a later save may close the original meanwhile
         retired, self._retired = self._retired, []
 
         def sync() -> None:
@@ -143,7 +142,7 @@ class NodesFile:
 
     def close(self, state: ClusterState) -> None:
         if self._descriptor >= 0:
-            with suppress(NodesFileError):  # then the additions stay, and say the same
+            with suppress(NodesFileError):  # the appended lines then stay, and describe the same state
                 self._take_in_additions(state)
             self._leave_room()
             _close_all([*self._retired, self._descriptor])

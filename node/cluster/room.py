@@ -1,8 +1,8 @@
-"""Room at the end of a text file for lines that a killed process must not lose.
+"""Preallocated space at the end of a text file, for lines that must survive a killed process.
 
-A line is put into memory that is the file's, so it costs no system call, and above all no wait: a `write`
-makes the file longer, and so waits for whatever the file system commits just then, which takes up to a tenth
-of a second while others sync. Room that is not used yet are empty lines.
+Lines are copied into a memory mapping of the file, which costs no system call and, above all, no wait. A
+`write` extends the file, so it waits for any file system commit in progress: up to a tenth of a second while
+others sync. The unused space consists of empty lines.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ ROOM_BYTES = 64 * 1024
 
 
 class Room:
-    """Room behind what `descriptor`'s file holds now, which must be opened for reading and appending.
+    """Space after the current contents of `descriptor`'s file, which must be open for reading and appending.
 
-    Raises OSError when the disk refuses it.
+    Raises OSError if the space cannot be allocated.
     """
 
     def __init__(self, descriptor: int) -> None:
@@ -28,7 +28,7 @@ class Room:
         self._at = end - start
 
     def add(self, lines: bytes) -> bool:
-        """False when they do not fit, with an empty line behind them; nothing was added then."""
+        """Returns False, and adds nothing, unless the lines fit with an empty line after them."""
         end = self._at + len(lines)
         if end >= len(self._memory):
             return False
@@ -37,5 +37,5 @@ class Room:
         return True
 
     def close(self) -> None:
-        """The lines stay."""
+        """Unmaps the space; the lines stay in the file."""
         self._memory.close()

@@ -1,8 +1,8 @@
 """Which requests are served here, and where the others are sent.
 
-The fast path of the dispatcher only looks into `served` (for READONLY sessions `served_readonly`), one byte
-a slot, prepared whenever the core says that routes changed. Zero means that the full path decides, with
-`route`: a slot of another node (MOVED), a slot on the move (ASK, TRYAGAIN), or a cluster that is down.
+The dispatcher's fast path only checks `served` (`served_readonly` for READONLY sessions): one byte per slot,
+rebuilt whenever the core reports that routes changed. Zero means that the full path decides, with `route`:
+the slot belongs to another node (MOVED) or is migrating (ASK, TRYAGAIN), or the cluster is down.
 
 Source: the Redis cluster specification, "MOVED redirection", "ASK redirection", "Multi-keys operations" and
 "Scaling reads using replica nodes".
@@ -31,13 +31,13 @@ CountKeys = Callable[[Session, Command, list[bytes]], int]
 
 
 def copy_error(core: Core) -> bytes:
-    """What a copy of a living node replies (`gossip.copies`): it leads nobody to the original's cluster."""
+    """The error that a copy of a live node replies (`gossip.copies`), rather than redirect to its cluster."""
     return f"CLUSTERDOWN {core.copies.text}".encode()
 
 
 class Router:
-    """`endpoint` writes where a session's client is told to go, host:port; `reads_when_down` and
-    `shard_channels_when_down` are the directives.
+    """`endpoint` formats the host:port of a redirect for a session; `reads_when_down` and
+    `shard_channels_when_down` read the directives.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class Router:
         self._held: dict[int, int] = {}
 
     def rebuild(self) -> None:
-        """Takes over the core's view; the arrays are changed in place, since sessions hold them."""
+        """Rebuilds the arrays from the core's state, in place, since sessions hold references to them."""
         state = self._core.state
         own = readable = SlotSet()
         if self._core.ok:
@@ -77,7 +77,7 @@ class Router:
         for slot in self._held:
             self.served[slot] = self.served_readonly[slot] = 0
 
-    # Slots with something peculiar about them: their requests take the full path
+    # Held slots: their requests take the full path
 
     def hold(self, slot: int) -> None:
         self._held[slot] = self._held.get(slot, 0) + 1
@@ -127,7 +127,7 @@ class Router:
         return self._redirect(b"MOVED", session, slot, owner)
 
     def _route_channel(self, session: Session, slot: int, owner: Member, asking: bool) -> bytes | None:
-        """Shard channels are with every node of the shard that has their slot, wherever its keys may be."""
+        """Every node of the shard that owns the slot serves its shard channels, wherever its keys are."""
         if not (self._core.ok or self._shard_channels_when_down()):
             return DOWN
         state = self._core.state
@@ -141,9 +141,9 @@ class Router:
         return state.owner(slot) is state.my_primary or slot in state.importing
 
     def route_waiting(self, session: Session, slot: int, reads: bool) -> bytes | None:
-        """The reply that ends a wait for keys of `slot`, since they will not come to be here; else None.
+        """The reply that unblocks a client waiting for keys of `slot` that will never be here; else None.
 
-        A slot on the move keeps those who wait until it has another owner. `reads` are those who only read.
+        Clients stay blocked on a migrating slot until it has another owner. `reads`: the client only reads.
         """
         state = self._core.state
         if not self._core.ok:

@@ -1,9 +1,9 @@
-"""The node's part in the cluster: drives the gossip core and carries out what it wants.
+"""The node's part in the cluster: drives the gossip core and carries out its effects.
 
-One driver, no concurrency: whatever happens (a frame, a deadline, an operator's order, a process that wakes
-up) is told to the core, and then `carry_out` does its effects in their order. Local effects and nodes.conf
-come before anything is sent; a node that cannot write nodes.conf ends, since a vote it cannot remember must
-not be given.
+There is one driver and no concurrency. Every event (a frame, a deadline, an operator's command, a wake-up) is
+passed to the core, and then `carry_out` runs its effects in order. Local effects and nodes.conf come before
+anything is sent. A node that cannot write nodes.conf exits, since it must not give a vote that it cannot
+remember.
 """
 
 from __future__ import annotations
@@ -55,24 +55,22 @@ from node.session.session import Session
 T = TypeVar("T")
 
 SYNC_AFTER_S = 0.2
-"""How long nodes.conf may stand written and not synced, where that is permitted: one sync serves all that
-changes meanwhile.
-"""
+"""How long a nodes.conf written without fsync may stay unsynced; one sync covers all changes in that time."""
 
 
 class ClusterDeps(NamedTuple):
     """What the core's local effects do to the rest of the node; `node.app.wire_cluster` fills it in."""
 
-    follow: Callable[[str, int, int | None], None]  # host, port, how many milliseconds old our data are
+    follow: Callable[[str, int, int | None], None]  # host, port, the age of our data in milliseconds
     promote: Callable[[], None]
     drop_slots: Callable[[SlotSet], None]
     compare_old_keys: Callable[[SlotSet], None]
-    pause_writes: Callable[[int], None]  # for so many milliseconds
+    pause_writes: Callable[[int], None]  # takes the duration in milliseconds
     resume_writes: Callable[[], None]
     flush_all: Callable[[], None]
     fatal: Callable[[str], None]
     role_changed: Callable[[], None]
-    in_script: Callable[[], bool]  # whether a script runs, in whose midst `hear` may be called
+    in_script: Callable[[], bool]  # whether a script is running; `hear` may be called during one
     before_sync: Callable[[], None]  # called before nodes.conf is synced
     deliver: Callable[[bytes, bytes, bool], object]  # channel, message, whether it is a shard channel
 
@@ -100,9 +98,9 @@ class Cluster:
         self._running = False
         self._put_off: list[Effect] = []
         self._ordered: list[int] = []  # slots that `order_slot` has made the router hold
-        self._turn_is_open = False  # whether one of them came in this turn
-        self._published: list[tuple[bytes, bytes, bool]] = []  # what this turn's clients tell other nodes
-        self._written = trio.Event()  # there is a new nodes.conf
+        self._turn_is_open = False  # whether `order_slot` was called in this turn
+        self._published: list[tuple[bytes, bytes, bool]] = []  # this turn's messages for other nodes
+        self._written = trio.Event()  # set when nodes.conf has changed
         self._file = NodesFile(config.resolve(config[directives.CLUSTER_CONFIG_FILE]), deps.before_sync)
         now_ms = self._clock.now_ms()
         state = self._file.load(now_ms, rng)
@@ -123,8 +121,8 @@ class Cluster:
             secure=secure,
             warn=log.warning,
         )
-        self.cut: frozenset[str] = frozenset()  # whom a fault on purpose keeps us from: node ids
-        self.dropped_type = -1  # of messages that are passed over on purpose; none
+        self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
+        self.dropped_type = -1  # fault injection: the message type to drop; -1: none
         self.router = Router(
             self.core,
             self.endpoint,
@@ -156,7 +154,7 @@ class Cluster:
         """The core's time."""
         return self._clock.now_ms()
 
-    # What happens is told to the core
+    # Events, passed to the core
 
     def wake(self) -> None:
         """Called when time has passed: a stopped primary must not serve what waits in its sockets."""
@@ -164,10 +162,10 @@ class Cluster:
             self.carry_out()
 
     def hear(self) -> None:
-        """For a command that keeps the loop for long (a script): peers are heard and answered, and time
-        passes, so that they go on to count on this node.
+        """Serves the bus and the timers while a long command (a script) blocks the loop, so that peers keep
+        seeing this node as alive.
 
-        What would change data or role under that command (`_UNSETTLING`) waits for its end.
+        Effects that would change the data or role during that command (`_UNSETTLING`) wait until it ends.
         """
         if not self._running:
             return
@@ -178,17 +176,17 @@ class Cluster:
             self.carry_out()
 
     def order(self, what: Callable[[Core, int], T]) -> T:
-        """An operator's order. Raises CommandError with Redis's text when the core refuses it."""
+        """Runs an operator's command. Raises CommandError with Redis's text when the core refuses it."""
         try:
             return self._ask(what)
         finally:
             self.carry_out()
 
     def order_slot(self, slot: int, what: Callable[[Core, int], T]) -> T:
-        """An order about one slot, which may be one of thousands in a row.
+        """Runs a command about one slot, which may be one of thousands in a row.
 
-        Requests for the slot are routed by it from now on, and it is in nodes.conf before the turn's replies
-        leave (`end_of_turn`). Until the core has drawn what else follows, the router asks it each time.
+        The change affects routing at once, and is in nodes.conf before the turn's replies are sent
+        (`end_of_turn`). Until the core has applied the other consequences, the slot takes the full path.
         """
         self.router.hold(slot)
         self._ordered.append(slot)
@@ -196,7 +194,7 @@ class Cluster:
         return self._ask(what)
 
     def tell_slots(self) -> None:
-        """Somebody asks for the map, and may ask others next: they hear first what orders have changed."""
+        """Announces pending slot changes before a client reads the slot map, as it may ask peers next."""
         if not self.core.slots_concluded:
             self.order(Core.conclude_slots)
 
@@ -207,7 +205,7 @@ class Cluster:
             raise CommandError(f"{refused.code} {refused}".encode()) from None
 
     def end_of_turn(self) -> None:
-        """Called before replies leave: what orders about slots, and messages, left to do is done."""
+        """Called before replies are sent: finishes the work left by slot commands and published messages."""
         if self._turn_is_open or self._put_off or self._published:
             if self._published:
                 published, self._published = self._published, []
@@ -243,9 +241,7 @@ class Cluster:
         self.carry_out()
 
     def publish(self, channel: bytes, message: bytes, sharded: bool) -> None:
-        """A client has published here: at the end of the turn every node hears of it, or (a shard channel)
-        those of our shard.
-        """
+        """Queues a client's message; the end of the turn sends it to all nodes, or (`sharded`) our shard."""
         self._published.append((channel, message, sharded))
 
     async def _keep_time(self) -> None:
@@ -264,7 +260,7 @@ class Cluster:
         return max(0, self._due_ms - self._clock.now_ms()) / 1000
 
     async def _sync_behind(self) -> None:
-        """Syncs what was written without a sync, and does away with old versions."""
+        """Syncs what was written without a sync, and closes old versions."""
         while True:
             await self._written.wait()
             await trio.sleep(SYNC_AFTER_S)
@@ -285,10 +281,10 @@ class Cluster:
         noted = self.order(lambda core, now_ms: core.note_backup(Backup(*told) if told else None, now_ms))
         self._config.store(directives.CLUSTER_LAST_BACKUP, noted or ())
 
-    # What the core wants is carried out
+    # Carrying out the core's effects
 
     def carry_out(self) -> None:
-        """Does the effects that have gathered, in order, and arms the next deadline."""
+        """Runs the pending effects in order, and arms the next deadline."""
         if self._busy or not self._running:
             return  # the outer call, or the start, does what is left
         self._busy = True
@@ -360,19 +356,19 @@ class Cluster:
                 deps.deliver(channel, payload, sharded)
 
     def may_confirm(self) -> bool:
-        """Whether this node, a replica, may acknowledge now what it has."""
+        """Whether this replica may acknowledge its data now."""
         self.core.keep_whole()
         self.carry_out()
         return self.core.may_confirm
 
-    # Faults on purpose
+    # Fault injection
 
     def cut_off(self, peers: frozenset[str]) -> None:
         """From now on frames to and from these node ids vanish."""
         self.cut = peers
 
     def join(self, peers: frozenset[str]) -> None:
-        """They do not any more. A link keeps order and loses nothing, so those that did otherwise end."""
+        """Ends the cut, and closes the links to these peers, because a link must never skip frames."""
         self.cut = frozenset()
         for link in [each.id for each in self.core.links if self.core.peer_of(each.id) in peers]:
             self.bus.close(link)
@@ -383,15 +379,15 @@ class Cluster:
         return self.core.peer_of(link) in self.cut or (header is not None and header.sender in self.cut)
 
     def _arm(self) -> None:
-        """Has the timekeeper wake sooner when the next deadline is sooner than it knows."""
+        """Wakes the timekeeper earlier if the next deadline has moved forward."""
         if self._sleep is not None and self.core.next_deadline_ms() < self._due_ms:
             self._due_ms = self.core.next_deadline_ms()
             self._sleep.deadline = trio.current_time() + self._wait_s()
 
-    # What clients are told
+    # Redirects
 
     def endpoint(self, session: Session, member: Member) -> str:
-        """The address of a redirect; its host is empty for the one that the client used already."""
+        """The address of a redirect; an empty host means the one that the client already used."""
         told = audience(self._config, session.address, over_tls=session.over_tls)
         return f"{told.host(member) or ''}:{told.port(member)}"
 
@@ -400,7 +396,7 @@ _UNSETTLING = (FollowPrimary, BecomePrimary, SlotsLost, FlushAll)
 
 
 def _without_stale_pongs(effects: list[Effect]) -> Iterator[Effect]:
-    """Of several heartbeats to a peer, the last has all that the ones before it say."""
+    """Keeps only the last PONG on each link, since it supersedes the earlier ones."""
     last = {effect.link: effect for effect in effects if _is_pong(effect)}
     return (effect for effect in effects if not _is_pong(effect) or last[effect.link] is effect)
 

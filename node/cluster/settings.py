@@ -1,4 +1,4 @@
-"""Directives of the configuration → the settings of the gossip core, kept in step with CONFIG SET."""
+"""Builds the gossip core's settings from the directives, and keeps them in step with CONFIG SET."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ FOLLOWED = (
     directives.CLUSTER_ANNOUNCE_CLIENT_TLS_PORT,
     directives.AVAILABILITY_ZONE,
 )
-"""What changes the core's settings when it changes."""
+"""The directives that the core's settings depend on."""
 
 
 def bus_port(config: Config) -> int:
-    """The port the bus listens on from the start of the node: CONFIG SET port leaves it alone."""
+    """The port the bus listens on. It is fixed at start: CONFIG SET port does not change it."""
     first = directives.TLS_PORT if config[directives.TLS_CLUSTER] else directives.PORT
     return config[directives.CLUSTER_PORT] or config[first] + directives.BUS_PORT_OFFSET
 
 
 def core_settings(config: Config, bus_port: int) -> Settings:
-    """The core's settings as the directives have them now."""
+    """The core's settings for the current values of the directives."""
     tls_first = config[directives.TLS_CLUSTER]
     plain = config[directives.PORT], config[directives.CLUSTER_ANNOUNCE_PORT]
     tls = config[directives.TLS_PORT], config[directives.CLUSTER_ANNOUNCE_TLS_PORT]

@@ -1,4 +1,4 @@
-"""What CLUSTER's reading subcommands tell: the core's state as plain facts for node.commands.cluster.
+"""The core's state as plain values, for the read-only CLUSTER subcommands in node.commands.cluster.
 
 Source: https://redis.io/commands/cluster-slots/, cluster-shards, cluster-nodes, cluster-info and
 cluster-links.
@@ -67,7 +67,7 @@ def slot_ranges(cluster: Cluster, own_offset: int) -> Iterable[tuple[int, int, l
 
 
 def node_lines(cluster: Cluster, members: Iterable[Member], told: Audience) -> list[str]:
-    """Lines of CLUSTER NODES. A copy tells no addresses of others, which are in its original's cluster."""
+    """Lines of CLUSTER NODES. A copy hides the addresses of other nodes, which belong to the real cluster."""
     state, is_copy = cluster.core.state, bool(cluster.core.copies.original)
     lines = []
     for member in members:
@@ -89,7 +89,7 @@ def shards(cluster: Cluster) -> list[list[Member]]:
 
 
 def health(member: Member, loading: bool) -> str:
-    """`online`, `fail` or `loading`, as CLUSTER SHARDS tells it. Who is merely suspected may be well."""
+    """`online`, `fail` or `loading`, for CLUSTER SHARDS. A merely suspected member is not `fail`."""
     if member.failed:
         return "fail"
     if loading if member.myself else member.is_replica and member.offset == 0:
@@ -129,9 +129,9 @@ def info_lines(cluster: Cluster) -> list[str]:
 
 
 def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
-    """Fields of INFO: whose copy this node is, or which copies of members were refused.
+    """Fields of INFO: the original that this node is a copy of, or the copies of members that it refused.
 
-    The values hold colons, at which many clients cut the lines of CLUSTER INFO.
+    They are not in CLUSTER INFO, because their values contain colons, at which many clients split its lines.
     """
     copies, now_ms = cluster.core.copies, cluster.now_ms()
     if copies.original:
@@ -145,7 +145,7 @@ def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
 
 
 def backup_info(cluster: Cluster) -> Iterator[tuple[str, int]]:
-    """Fields of INFO: when the last good backup was taken, if the node was told."""
+    """Fields of INFO: when the last good backup was taken, if one was reported."""
     if (last := cluster.core.state.last_backup) is not None:
         yield "last_backup_time", last.at_s
         yield "last_backup_max_age", last.max_age_s
@@ -162,7 +162,7 @@ class LinkView(NamedTuple):
 
 
 def links(cluster: Cluster) -> list[LinkView]:
-    """Open links whose peer is known: of each peer the one to it, and behind that the one from it."""
+    """Open links whose peer is known; for each peer, the outbound link comes before the inbound one."""
     found = []
     for link in cluster.core.links:
         if link.member is None or not (link.inbound or link.is_open):

@@ -1,4 +1,4 @@
-"""sentinel.conf: read at the start, rewritten whenever the core has something to keep."""
+"""sentinel.conf: read at start, and rewritten whenever the core has something to persist."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NO_FILE = "Sentinel needs config file on disk to save state. Exiting..."
 
 
 class ConfFile:
-    """Raises ConfigFileError at construction for lines that are wrong, or when there is no file to write."""
+    """Raises ConfigFileError at construction for invalid lines, or when there is no writable file."""
 
     def __init__(self, config: Config, lines: Sequence[Line], rng: Random, now_ms: int) -> None:
         self._config = config
@@ -39,7 +39,7 @@ class ConfFile:
 
     @property
     def directory(self) -> str:
-        """Where relative paths of scripts begin, and where scripts run."""
+        """The base of relative script paths, and the scripts' working directory."""
         return self._config[DIR] or os.curdir
 
     def is_program(self, path: str) -> bool:
@@ -50,7 +50,7 @@ class ConfFile:
         return [_line(words) for words in written(self.state, self.settings)]
 
     def save(self) -> None:
-        """On disk when this returns. Raises OSError."""
+        """Rewrites the file; it is on disk when this returns. Raises OSError."""
         path = self._config.path
         replace_file(path, self._config.rewritten(read_text(path)))
 

@@ -1,6 +1,6 @@
-"""A client connection of this sentinel on the reactor: requests out, replies to callbacks, never waits.
+"""A sentinel's outgoing connection on the reactor: sends requests, passes replies to callbacks, never blocks.
 
-Trio's tasks cost as much as ten pings; a sentinel that watches a hundred primaries sends hundreds a second.
+A trio task costs as much as ten pings, and a sentinel with a hundred primaries sends hundreds a second.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from node.tls.socket import TlsSocket
 
 READ_BYTES = 64 * 1024
 UNSENT_BYTES_MAX = 1024 * 1024
-_GONE = 0  # an errno that is none: the peer ended the connection
+_GONE = 0  # not a real errno: the peer closed the connection
 
 OnReply = Callable[[Any], None]
 """Gets bytes, an integer, a list, None or a ReplyError."""
@@ -35,10 +35,10 @@ class Poller(Protocol):
 
 
 class Connection:
-    """One connection, being made from the start; requests may be given at once and leave when it is there.
+    """One connection, which starts connecting on construction. Requests are queued until it is open.
 
-    `on_open` is called when it is, `on_end` with an errno when it ends by itself, once. What comes without
-    having been asked for (messages of a channel) goes to `on_message`.
+    `on_open` is called when it opens. `on_end` is called once, with an errno, if it ends other than by
+    `close`. Unsolicited data (channel messages) goes to `on_message`.
     """
 
     def __init__(
@@ -77,11 +77,11 @@ class Connection:
         if failure not in (0, errno.EINPROGRESS):
             self._failure = failure
         poller.add(plain.fileno(), self)
-        self._watch(select.EPOLLIN | select.EPOLLOUT)  # writable, or failed: either way the next turn tells
+        self._watch(select.EPOLLIN | select.EPOLLOUT)  # the next turn reports success or failure
 
     @property
     def local_ip(self) -> str:
-        """Our side's address, as the peer sees it unless something stands between."""
+        """Our local address, which the peer sees unless there is address translation."""
         ip: str = self._plain.getsockname()[0] if self._socket is not None else ""
         return ip
 
@@ -90,14 +90,14 @@ class Connection:
         self.send(command(words), on_reply)
 
     def send(self, request: bytes, on_reply: OnReply) -> None:
-        """The same with a request that is encoded."""
+        """Like `request`, for an already encoded request."""
         self._awaited.append(on_reply)
         self._out += request
         if self._is_connected:
             self._send()
 
     def close(self) -> None:
-        """From our side: nothing more is reported."""
+        """Closes the connection from our side; nothing more is reported."""
         if self._socket is not None:
             self._poller.remove(self._plain.fileno())
             self._socket.close()
@@ -122,7 +122,7 @@ class Connection:
         self.readable()
 
     def _go_on(self) -> None:
-        """Towards a connection, and through its handshake."""
+        """Advances the connection attempt, and then the TLS handshake."""
         if self._socket is None:
             return
         if not self._is_shaking:

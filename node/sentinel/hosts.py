@@ -1,8 +1,8 @@
-"""Hosts as people write them → addresses.
+"""Resolves host names to addresses.
 
 Names are looked up in a thread, so that a slow name server never keeps a sentinel from noticing that a
-primary is down. What was found is used for `FRESH_S`, and then until a new answer has come: a server that was
-moved is found at its new address soon.
+primary is down. A result is refreshed after `FRESH_S`, and stays in use until the new answer arrives. So a
+server that has moved is soon found at its new address.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ FRESH_S = 5.0
 
 
 def resolve(host: str, may_ask: bool) -> Address | None:
-    """With port 0; None for what cannot be resolved. It waits for the name server: for the start alone."""
+    """The address with port 0; None if unresolvable. Blocks on the name server, so use it only at start."""
     literal = _literal(host)
     return literal if literal is not None or not may_ask else _look_up(host)
 
@@ -52,7 +52,7 @@ class _Entry:
 
 
 class Names:
-    """Of one sentinel. `may_ask` is resolve-hostnames; `start` runs a task."""
+    """One sentinel's name cache. `may_ask` reads resolve-hostnames; `start` runs a task."""
 
     def __init__(self, may_ask: Callable[[], bool], start: Callable[..., None]) -> None:
         self._may_ask = may_ask
@@ -60,7 +60,7 @@ class Names:
         self._entries: dict[str, _Entry] = {}
 
     def find(self, host: str, port: int) -> Address | None:
-        """None for what is not known, or not yet."""
+        """The address; None if the name is unknown or not resolved yet."""
         literal = _literal(host)
         if literal is not None:
             return Address(literal.ip, port)
@@ -73,7 +73,7 @@ class Names:
         return None if entry.address is None else Address(entry.address.ip, port, host)
 
     def wait(self, host: str, then: Callable[[], None]) -> bool:
-        """Calls back when the name server has answered; False when it is not being asked."""
+        """Calls `then` when the name server has answered; returns False if no lookup is pending."""
         entry = self._entries.get(host)
         if entry is None or not entry.is_asked:
             return False

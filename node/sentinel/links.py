@@ -1,12 +1,11 @@
-"""The core's links on sockets: three connections to a server, for commands, to publish hellos and to hear
-them; one to a sentinel.
+"""The core's links on sockets. A server gets three connections: for commands, for publishing hellos, and for
+subscribing to them. Another sentinel gets one.
 
-A server whose writes are paused (CLIENT PAUSE, a fail-over by agreement) lets a PUBLISH wait, with all that
-its connection has sent behind it. Before a PING it would make the server look down.
+A server with paused writes (CLIENT PAUSE, a coordinated fail-over) blocks a PUBLISH and everything after it
+on that connection. A PING stuck there would make the server look down.
 
-Here is known how to say what the core wants, with the user, the password and the renamed commands of each
-primary, and how to read the replies. The subscription is kept alive here: the core hears of the commands'
-connection alone.
+This module turns the core's effects into requests, using each primary's user, password and renamed commands,
+and parses the replies. It also keeps the subscription alive; the core knows only the command connection.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ _CHANNEL = HELLO_CHANNEL.encode()
 
 
 class Events(Protocol):
-    """What is reported; after Close nothing more is of that link."""
+    """What a link reports; after Close it reports nothing more."""
 
     def opened(self, link: LinkId) -> None: ...
     def failed(self, link: LinkId, *, refused: bool) -> None: ...
@@ -44,7 +43,7 @@ class Events(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Manners:
-    """How somebody is spoken to."""
+    """The credentials and renamed commands to use with a peer."""
 
     user: str
     password: str
@@ -58,11 +57,11 @@ class Surroundings:
     poller: Poller
     secure: Callable[[socket.socket], TlsSocket | None]
     source_ip: Callable[[], str]
-    after: Callable[[float, Callable[[], None]], None]  # seconds, what then
+    after: Callable[[float, Callable[[], None]], None]  # a delay in seconds, and a callback
 
 
 class ServerLink:
-    """One link; `label` is what the other side shows of us in CLIENT LIST."""
+    """One link; `label` goes into our connection names, as shown in the peer's CLIENT LIST."""
 
     def __init__(
         self,
@@ -168,7 +167,7 @@ class ServerLink:
         publisher.request([self._word("PUBLISH"), _CHANNEL, self._signed(hello).text().encode()], _ignore)
 
     def _publisher_ended(self, _failure: int) -> None:
-        """The next hello makes another."""
+        """The next hello opens a new connection."""
         self._publisher = None
 
     # What the core wants
@@ -193,7 +192,7 @@ class ServerLink:
                 ask([self._word("SCRIPT"), b"KILL"], _ignore)
 
     def _signed(self, hello: Hello) -> Hello:
-        """With the address at which whoever hears it reaches us."""
+        """The hello with our address filled in, as its receivers can reach us."""
         if hello.sentinel.ip:
             return hello
         return Hello(
@@ -206,7 +205,7 @@ class ServerLink:
         )
 
     def _order(self, address: Address | None) -> None:
-        """In one transaction, so that no client writes between the change of role and its end."""
+        """Changes the role in one transaction, so that no client can write before it is disconnected."""
         target = [b"NO", b"ONE"] if address is None else [address.ip.encode(), b"%d" % address.port]
         client = self._word("CLIENT")
         for words in (
@@ -220,7 +219,7 @@ class ServerLink:
         self._commands.request([self._word("EXEC")], self._obeyed)
 
     def _obeyed(self, reply: Any) -> None:
-        """CONFIG REWRITE is refused where there is no file, and that is fine."""
+        """Checks only the first reply: CONFIG REWRITE fails on a server without a file, and that is fine."""
         first = reply[0] if isinstance(reply, list) and reply else reply
         self._check("REPLICAOF", first)
 
@@ -255,4 +254,4 @@ def _text(reply: Any) -> str:
 
 
 def _ignore(_reply: Any) -> None:
-    """Replies that change nothing: the role is what INFO says, and hellos are sent again."""
+    """Ignores a reply that changes nothing: INFO reports the role, and hellos are repeated."""

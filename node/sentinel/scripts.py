@@ -1,8 +1,8 @@
-"""notification-script and client-reconfig-script: run one after the other's start, at most `RUNNING_MAX` at a
-time, and again later when they ask for it.
+"""Runs notification-script and client-reconfig-script. Scripts start in order, at most `RUNNING_MAX` at a
+time, and are retried later if they ask for it.
 
-An exit status of 1 asks for another try, as does an end by a signal; one of 2 or more is final. A script that
-runs for longer than script-max-runtime is killed.
+Exit status 1 or death by a signal asks for a retry; a status of 2 or more is final. A script that runs for
+longer than script-max-runtime is killed.
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/, and sentinel.conf's comments.
 """
@@ -25,7 +25,7 @@ TRIES_MAX = 10
 
 @dataclass(eq=False, slots=True)
 class Job:
-    """One script with its arguments. `started_ms` is 0 while it does not run; `due_ms` is when it may."""
+    """One script with its arguments. `started_ms` is 0 while it is not running; it may start at `due_ms`."""
 
     argv: tuple[str, ...]
     due_ms: int = 0
@@ -35,7 +35,7 @@ class Job:
 
 
 class Scripts:
-    """All that wait and run, in `directory`. `event` is told of ends: type, text."""
+    """The queued and running scripts, run in `directory`. `event(type, text)` reports their failures."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Scripts:
         return [job for job in self.jobs if job.started_ms]
 
     def add(self, *argv: str) -> None:
-        """The oldest that waits gives way when there are too many."""
+        """Queues a script; drops the oldest waiting one if the queue is full."""
         self.jobs.append(Job(argv, self._now_ms()))
         if len(self.jobs) > QUEUE_MAX:
             waiting = next((job for job in self.jobs if not job.started_ms), None)
@@ -65,7 +65,7 @@ class Scripts:
         self._changed.set()
 
     async def run(self) -> None:
-        """The task; runs until cancelled, and leaves scripts that have begun to themselves."""
+        """The task; runs until cancelled, and then leaves started scripts running."""
         async with trio.open_nursery() as nursery:
             while True:
                 now_ms = self._now_ms()

@@ -1,8 +1,8 @@
-"""A sentinel in a process: drives `gossip.sentinel` and carries out what it wants.
+"""A sentinel in a process: drives `gossip.sentinel` and carries out its effects.
 
-One driver, no concurrency: whatever happens is told to the core, and then `carry_out` does its effects in
-their order. sentinel.conf comes first. While it cannot be written, nothing is sent that would bind us: no
-vote, no wish to lead.
+There is one driver and no concurrency. Every event is passed to the core, and then `carry_out` runs its
+effects in order, writing sentinel.conf first. While that file cannot be written we send nothing that would
+commit us: no vote and no vote request.
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
@@ -50,13 +50,13 @@ class SentinelDeps:
 
     poller: Poller
     publish: Callable[[bytes, bytes], object]  # to subscribers: channel, message
-    settle: Callable[[], None]  # sends what has gathered
+    settle: Callable[[], None]  # flushes pending output
     secure: Callable[[socket.socket], TlsSocket | None]
-    crash: Callable[[str], None]  # ends the process at once, for this reason
+    crash: Callable[[str], None]  # exits the process at once, with this reason
 
 
 class Sentinels:
-    """One per process in sentinel mode. Construction raises ConfigFileError for a file that is of no use."""
+    """One per process in sentinel mode. Construction raises ConfigFileError for an unusable file."""
 
     def __init__(
         self, config: Config, log: Log, lines: Sequence[Line], deps: SentinelDeps, rng: Random
@@ -68,7 +68,7 @@ class Sentinels:
         self.file = ConfFile(config, lines, rng, self._clock.now_ms())
         self._set_port()
         self.core = Sentinel(self.file.settings, self.file.state, rng, self._clock.now_ms())
-        self._hellos: dict[bytes, Hello] = {}  # by their text: they say the same for most of the time
+        self._hellos: dict[bytes, Hello] = {}  # parsed hellos by their text, which rarely changes
         self.info_texts: dict[LinkId, str] = {}  # the last INFO of each server
         self.scripts = Scripts(
             lambda: self.core.state.periods, self._clock.now_ms, self._tell, self.file.directory
@@ -80,7 +80,7 @@ class Sentinels:
         self._due_ms = 0
         self._is_busy = False
         self._is_unsaved = False
-        self._has_news = False  # the file lacks something that binds us to nothing
+        self._has_news = False  # there are unsaved changes that commit us to nothing
         self._surroundings = Surroundings(
             deps.poller, deps.secure, lambda: config[directives.BIND_SOURCE_ADDR], self._after
         )
@@ -96,14 +96,14 @@ class Sentinels:
 
     @property
     def is_unsaved(self) -> bool:
-        """Whether the configuration file lacks something."""
+        """Whether the last attempt to write the configuration file failed."""
         return self._is_unsaved
 
     def now_ms(self) -> int:
         return self._clock.now_ms()
 
     def settle(self) -> None:
-        """Sends what has gathered, for who answers a client out of its turn."""
+        """Flushes pending output, for a caller that answers a client outside its turn."""
         self._deps.settle()
 
     async def run(self) -> None:
@@ -119,7 +119,7 @@ class Sentinels:
             self._nursery = None
 
     def stop(self) -> None:
-        """Writes what is left to write, and closes all links while the reactor is there to forget them."""
+        """Saves pending changes, and closes all links while the reactor can still unregister them."""
         self._save_news()
         self._nursery = None
         for link in self._links.values():
@@ -179,7 +179,7 @@ class Sentinels:
         self.carry_out()
 
     def _located(self, report: Report | None) -> Report | None:
-        """With addresses where it has names; those that are not known yet come with the next INFO."""
+        """The report with host names resolved. Names not resolved yet are left out until the next INFO."""
         if report is None:
             return None
         found = [self.names.find(each.ip, each.port) for each in report.replicas]
@@ -195,14 +195,14 @@ class Sentinels:
         self.carry_out()
 
     def heard_hello(self, text: bytes) -> None:
-        """From a server's channel, or published to us."""
+        """A hello arrived on a server's channel, or was published to us."""
         hello = self._hellos.get(text) or self._read_hello(text)
         if hello is not None and hello.run_id != self.run_id:
             self.core.hello(hello, self._clock.now_ms())
             self.carry_out()
 
     def _read_hello(self, text: bytes) -> Hello | None:
-        """None for what is none, and while a name in it is not known yet: the next comes in two seconds."""
+        """None for an invalid hello, or while a name in it is unresolved; the next comes in two seconds."""
         hello = Hello.parse(text.decode("utf-8", "replace"))
         if hello is None:
             return None
@@ -211,7 +211,7 @@ class Sentinels:
         if sentinel is None or master is None:
             return None
         hello = replace(hello, sentinel=sentinel, master=master)
-        if not (sentinel.hostname or master.hostname):  # else the next may mean another address
+        if not (sentinel.hostname or master.hostname):  # a host name may resolve differently next time
             if len(self._hellos) >= HELLOS_MAX:
                 self._hellos.clear()
             self._hellos[text] = hello
@@ -222,7 +222,7 @@ class Sentinels:
         self.carry_out()
 
     def refused(self, link: LinkId, what: str, refusal: str) -> None:
-        """Somebody does not do what we ask: an operator has to look."""
+        """Logs a refused request, which needs an operator's attention."""
         known = self.core.state.links.get(link)
         where = str(known.address) if known is not None else f"link {link}"
         self._log.warning(f"{where} refuses {what}: {refusal}")
@@ -230,7 +230,7 @@ class Sentinels:
     # What clients ask
 
     def asked(self, question: Question) -> Answer:
-        """Another sentinel. Raises CommandError when a vote could not be kept."""
+        """Answers another sentinel's question. Raises CommandError if a vote could not be saved."""
         answer = self.core.asked(question, self._clock.now_ms())
         self.carry_out()
         if self._is_unsaved and question.candidate:
@@ -239,7 +239,7 @@ class Sentinels:
 
     @contextmanager
     def order(self) -> Iterator[int]:
-        """An operator's order, given to the core inside; the time is handed in. Raises CommandError."""
+        """Wraps an operator's command to the core, and yields the time. Raises CommandError."""
         try:
             yield self._clock.now_ms()
         except SentinelError as refused:
@@ -248,16 +248,16 @@ class Sentinels:
             self.carry_out()
 
     def info(self) -> Fields:
-        """The section of INFO."""
+        """The Sentinel section of INFO."""
         running = len(self.scripts.running)
         simulated = int(self.core.state.simulated)
         views = Views(self.core, self._clock.now_ms())
         return views.info(running, len(self.scripts.jobs) - running, simulated)
 
-    # What the core wants is carried out
+    # Carrying out the core's effects
 
     def carry_out(self) -> None:
-        """Does the effects that have gathered, in order, and arms the next deadline."""
+        """Runs the pending effects in order, and arms the next deadline."""
         if self._is_busy or self._nursery is None:
             return
         self._is_busy = True
@@ -310,7 +310,7 @@ class Sentinels:
             self._log.notice("Sentinel new configuration saved on disk")
 
     def _save_soon(self) -> None:
-        """A sentinel that finds hundreds of others at its start writes them at one go."""
+        """Delays the save, so that a sentinel that finds hundreds of instances at start writes only once."""
         if not self._has_news:
             self._has_news = True
             self._after(NEWS_S, self._save_news)
@@ -335,7 +335,7 @@ class Sentinels:
             self.scripts.add(master.settings.notification_script, event.type, event.text)
 
     def _tell(self, type: str, text: str) -> None:
-        """Of scripts."""
+        """Publishes an event about a script."""
         self._publish(Event(Level.WARNING, type, text))
 
     def _reconfigure_clients(self, effect: ReconfigureClients) -> None:

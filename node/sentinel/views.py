@@ -1,7 +1,7 @@
-"""What clients are told of primaries, replicas and sentinels: the fields of SENTINEL MASTERS and its kin, and
-those of INFO.
+"""The fields that clients see for primaries, replicas and sentinels, in SENTINEL MASTERS, related subcommands
+and INFO.
 
-Times are how many milliseconds ago something was; scripts and clients read these fields by name.
+Times are ages in milliseconds. Scripts and clients read these fields by name.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from gossip.sentinel.model import Instance, Master, Peer, Reconfiguration, Repli
 
 Fields = Iterator[tuple[str, object]]
 
-_NOT_LOGGED_IN = ("NOAUTH", "NOPERM")  # a link that is of no use, as one that is none
+_NOT_LOGGED_IN = ("NOAUTH", "NOPERM")  # such a link is unusable, so it counts as disconnected
 
 
 class Views:
-    """Of one sentinel's core, as of `now_ms`."""
+    """Views of one sentinel's core, as of `now_ms`."""
 
     def __init__(self, core: Sentinel, now_ms: int) -> None:
         self._core = core

@@ -1,1 +1,1 @@
-"""TLS for clients, the bus and replication: what OpenSSL is told, and sockets that speak it."""
+"""TLS for clients, the bus and replication: OpenSSL's configuration, and TLS sockets."""

@@ -1,6 +1,6 @@
-"""What a certificate says: its number and its end, for INFO; whom it names, for tls-auth-clients-user.
+"""Reads a certificate's serial number and expiry for INFO, and its names for tls-auth-clients-user.
 
-Python's ssl module tells this of a peer's certificate only, so one in a file is read here, as far as needed:
+Python's ssl module exposes these only for a peer's certificate, so we parse just enough of a file ourselves:
 
     Certificate ::= SEQUENCE { SEQUENCE { [0] version, INTEGER serial, SEQUENCE, SEQUENCE issuer,
                                           SEQUENCE { Time notBefore, Time notAfter }, … }, … }
@@ -51,7 +51,7 @@ def _read(data: bytes) -> Certificate:
     _, _, end = _element(data, place)
     kind, start, end = _element(data, end)
     text = data[start:end].decode("ascii")
-    if kind == _UTC_TIME:  # two digits of the year, from 1950 on
+    if kind == _UTC_TIME:  # a two-digit year, starting at 1950
         text = ("19" if text[0] >= "5" else "20") + text
     expires = datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
     digits = f"{serial:X}"
@@ -59,7 +59,7 @@ def _read(data: bytes) -> Certificate:
 
 
 def _element(data: bytes, place: int) -> tuple[int, int, int]:
-    """Tag, and where the content of the element at `place` begins and ends."""
+    """The tag of the element at offset `place`, and the start and end of its content."""
     kind, size = data[place], data[place + 1]
     start = place + 2
     if size & 0x80:
@@ -71,7 +71,7 @@ def _element(data: bytes, place: int) -> tuple[int, int, int]:
 
 
 def names_of(peer: dict[str, Any], what: str) -> list[bytes]:
-    """Of a peer's certificate, as the ssl module has it: its first common name (CN), or its URIs (URI)."""
+    """The first common name (CN) or the URIs (URI) of a peer's certificate, as parsed by the ssl module."""
     if what == "URI":
         return [str(value).encode() for kind, value in peer.get("subjectAltName", ()) if kind == "URI"]
     parts = [part for group in peer.get("subject", ()) for part in group]

@@ -1,12 +1,12 @@
-"""Directives tls-* → OpenSSL's contexts, made anew when one of them changes.
+"""Builds OpenSSL contexts from the tls-* directives, and rebuilds them when one changes.
 
-A node has three: one for clients, who show certificates or need not (tls-auth-clients), one for the bus,
-whose nodes must, and one for what it opens itself: bus links, and connections for replication and for moving
-keys. Nodes are known by their authority and not by name: they name each other by address, as in Redis.
+A node has three contexts. One is for clients, which may have to present certificates (tls-auth-clients). One
+is for the bus, whose nodes always must. One is for outgoing connections: bus links, replication and moving
+keys. As in Redis, nodes are verified by certificate authority, not by name, since they connect by address.
 
-A change that OpenSSL refuses, a certificate that cannot be read or does not fit its key, is refused as a
-whole, and new connections go on being made as before. Those that exist keep what they began with. With
-tls-auto-reload-interval the files are read anew when they were replaced.
+If OpenSSL rejects a change (a certificate is unreadable or does not match its key), the whole change is
+refused, and new connections use the old contexts. Existing connections always keep their context. With
+tls-auto-reload-interval the files are reloaded when they have been replaced.
 
 Source: redis.conf's chapter on TLS/SSL; the log lines are Redis 7.2's.
 """
@@ -73,11 +73,11 @@ _VERIFICATION = {"no": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "yes": ssl.
 
 
 class TlsError(Exception):
-    """The directives make no usable TLS; the text says why."""
+    """The directives do not give a usable TLS configuration; the message says why."""
 
 
 class Contexts(NamedTuple):
-    """What new connections are made with."""
+    """The contexts for new connections."""
 
     clients: ssl.SSLContext
     bus: ssl.SSLContext
@@ -91,12 +91,12 @@ class Tls:
         self._config = config
         self._log = log
         self.contexts: Contexts | None = None
-        self._files: list[object] = []  # as they were when they were read, or did not work
-        self._seconds = 0  # since somebody looked whether they are the same
+        self._files: list[object] = []  # the files' state at the last load, successful or not
+        self._seconds = 0  # since the files were last checked
         config.on_change_of(_FOLLOWED, self._follow)
 
     def configure(self) -> None:
-        """At the start. Raises TlsError."""
+        """Builds the contexts; called at start. Raises TlsError."""
         self.contexts = make_contexts(self._config) if self._is_wanted() else None
         self._files = self._look_at_files()
 
@@ -116,11 +116,11 @@ class Tls:
             self._log.warning(str(wrong))
             raise ConfigError("Unable to update TLS configuration. Check server logs.") from None
 
-    # Certificates that are renewed
+    # Certificate renewal
 
     def every_second(self) -> None:
-        """Reads the files anew when tls-auto-reload-interval is over and one of them is another. What does
-        not work yet, as a certificate whose key is still to come, changes nothing.
+        """Reloads the files every tls-auto-reload-interval if any has changed. A set that does not work yet,
+        such as a certificate whose key is still to come, changes nothing.
         """
         interval_s = self._config[directives.TLS_AUTO_RELOAD_INTERVAL]
         self._seconds += 1
@@ -139,7 +139,7 @@ class Tls:
             self._log.notice("TLS materials reloaded successfully")
 
     def _look_at_files(self) -> list[object]:
-        """What tells whether they are the same: links may lead elsewhere, and files be replaced."""
+        """A fingerprint of the files, which changes when a file is replaced or a symlink is repointed."""
         paths = [self._config.resolve(path) for each in _FILES if (path := self._config[each])]
         if authorities := self._config[directives.TLS_CA_CERT_DIR]:
             directory = self._config.resolve(authorities)
@@ -148,7 +148,7 @@ class Tls:
         return [_state_of(path) for path in paths]
 
     def info(self) -> Fields:
-        """INFO tls, as Valkey 9.1 has it."""
+        """The fields of INFO tls, as in Valkey 9.1."""
         for name, directive in _TOLD.items():
             path = self._config[directive]
             serial, left_s = "none", 0
@@ -162,12 +162,12 @@ class Tls:
     # Connections
 
     def names_of(self, client: TlsSocket) -> list[bytes]:
-        """The users that a client's certificate may log in, as tls-auth-clients-user says."""
+        """The user names that a client's certificate may log in as, according to tls-auth-clients-user."""
         what = self._config[directives.TLS_AUTH_CLIENTS_USER]
         return [] if what == "off" else names_of(client.peer(), what)
 
     def for_client(self, plain: socket.socket) -> TlsSocket:
-        """A client that came to tls-port."""
+        """Wraps a client connection accepted on tls-port."""
         assert self.contexts is not None, "a TLS port without TLS"
         return TlsSocket(plain, self.contexts.clients, server_side=True)
 
@@ -257,7 +257,7 @@ def _server_side(config: Config) -> ssl.SSLContext:
 
 
 def _base(config: Config, protocol: int) -> ssl.SSLContext:
-    """What both sides have in common."""
+    """A context with the settings common to the client and server sides."""
     context = ssl.SSLContext(protocol)
     _set_versions(context, config[directives.TLS_PROTOCOLS] or _DEFAULT_VERSIONS)
     ciphers = config[directives.TLS_CIPHERS]
@@ -299,7 +299,7 @@ def _set_versions(context: ssl.SSLContext, text: str) -> None:
 def _load_pair(config: Config, context: ssl.SSLContext, certificate: str, key: str, password: str) -> None:
     files = _readable(config, "certificate", certificate), _readable(config, "private key", key)
     try:
-        context.load_cert_chain(*files, password=lambda: password)  # without one OpenSSL would ask a terminal
+        context.load_cert_chain(*files, password=lambda: password)  # else OpenSSL would prompt on a terminal
     except (ssl.SSLError, OSError) as bad:
         raise TlsError(
             f"Failed to load certificate {certificate} with private key {key}: {reason_of(bad)}"
@@ -307,7 +307,7 @@ def _load_pair(config: Config, context: ssl.SSLContext, certificate: str, key: s
 
 
 def _readable(config: Config, what: str, path: str) -> str:
-    """The path, relative to `dir`. Raises TlsError, which unlike OpenSSL names the file."""
+    """The path resolved against `dir`. Raises TlsError, which unlike OpenSSL's error names the file."""
     resolved = config.resolve(path)
     if not os.access(resolved, os.R_OK):
         why = os.strerror(13) if os.path.exists(resolved) else os.strerror(2)

@@ -1,16 +1,16 @@
-"""A non-blocking socket that speaks TLS, with the four methods of a plain one that its users need.
+"""A non-blocking TLS socket with the four methods of a plain socket that its users need.
 
-OpenSSL never sees the socket: what arrives is put into a memory buffer in one piece, decrypted to the last
-record, and handed over whole. So nothing readable is left inside that an epoll would not tell of, a record
-costs one system call and not two, and whoever reads and writes need not know which kind of socket he has.
+OpenSSL never sees the socket. Incoming bytes go into a memory buffer in one piece, and all records in it are
+decrypted and returned together. So no readable data stays hidden from epoll, a record costs one system call
+instead of two, and callers need not know which kind of socket they have.
 
-Sending keeps OpenSSL's rule: what was encrypted must leave as it is. When the socket takes only a part,
-`send` raises BlockingIOError like a plain one and must be called again with data that begin with the same
-bytes; it then counts them as sent once their last encrypted byte has left.
+Sending follows OpenSSL's rule that encrypted bytes must be sent unchanged. If the socket takes only a part,
+`send` raises BlockingIOError like a plain socket, and must be called again with data that starts with the
+same bytes. It reports them as sent once their last encrypted byte has been sent.
 
-The compiled data plane reads and writes beside this class: see `node.compiled.openssl`.
+The compiled data plane bypasses this class to read and write: see `node.compiled.openssl`.
 
-Errors of the peer are ConnectionAbortedError with OpenSSL's reason in words.
+Errors caused by the peer raise ConnectionAbortedError with OpenSSL's reason as text.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from typing import Any
 from node.resp.stream import reason_of
 
 RECEIVE_BYTES = 64 * 1024
-ENCRYPT_BYTES = 128 * 1024  # at most what a connection keeps as one piece
+ENCRYPT_BYTES = 128 * 1024  # the most that one `send` encrypts and buffers
 
 
 class TlsSocket:
@@ -37,15 +37,15 @@ class TlsSocket:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self.ssl = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
-        self._begun_bytes = 0  # of the caller's data: they are encrypted, and some have not left
+        self._begun_bytes = 0  # bytes of the caller's data that are encrypted but not fully sent
 
     def fileno(self) -> int:
         return self._socket.fileno()
 
     def handshake(self) -> int:
-        """Goes on as far as it can; returns the epoll events to wait for, 0 when it is done.
+        """Advances the handshake; returns the epoll events to wait for, or 0 when it is done.
 
-        Raises OSError when it failed; the peer has been told why as far as its socket took that.
+        Raises OSError on failure, after sending the peer the reason if the socket accepts it.
         """
         with suppress(BlockingIOError):
             data = self._socket.recv(RECEIVE_BYTES)
@@ -66,16 +66,16 @@ class TlsSocket:
         return 0 if done else select.EPOLLIN
 
     def peer(self) -> dict[str, Any]:
-        """The other side's certificate, as the ssl module has it; empty where none was asked for."""
+        """The peer's certificate in the ssl module's form; empty if none was requested."""
         return self.ssl.getpeercert() or {}
 
     @property
     def holds_data(self) -> bool:
-        """Whether something came behind the handshake, which `recv` gives without waiting."""
+        """Whether data arrived right after the handshake; `recv` returns it without waiting."""
         return self._incoming.pending > 0
 
     def recv(self, limit_bytes: int) -> bytes:
-        """What has arrived, decrypted; none at the end. Raises BlockingIOError when that is nothing yet."""
+        """The decrypted input; empty at end of stream. Raises BlockingIOError if there is none yet."""
         incoming = self._incoming
         if not incoming.pending:
             data = self._socket.recv(limit_bytes)
@@ -88,7 +88,7 @@ class TlsSocket:
         return plain
 
     def _decrypt(self, limit_bytes: int) -> bytes:
-        """All that is in the buffer: a record gives no more bytes than it has, so `limit_bytes` hold it."""
+        """Decrypts the whole buffer. Plain text is never longer than its record, so it fits `limit_bytes`."""
         incoming, read = self._incoming, self.ssl.read
         pieces: list[bytes] = []
         try:
@@ -101,11 +101,11 @@ class TlsSocket:
         except ssl.SSLError as broken:
             if not any(pieces):
                 raise ConnectionAbortedError(reason_of(broken)) from None
-            # What came before counts; OpenSSL says the same again to the next read.
+            # Return the data before the error; OpenSSL raises it again on the next read.
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
     def send(self, data: bytes | bytearray) -> int:
-        """How many bytes of `data` have left. Raises BlockingIOError, and then see above."""
+        """How many bytes of `data` were sent. After BlockingIOError, call again with the same bytes first."""
         if self._begun_bytes:
             if not self._push():
                 raise BlockingIOError
@@ -125,11 +125,11 @@ class TlsSocket:
         return size
 
     def has_encrypted(self, size_bytes: int) -> None:
-        """Somebody else did that to so many bytes of what `send` will be called with next."""
+        """Records that other code has already encrypted the first `size_bytes` of the next `send`."""
         self._begun_bytes = size_bytes
 
     def _push(self) -> bool:
-        """Sends what is encrypted; whether all of it has left."""
+        """Sends the encrypted bytes; returns whether all were sent."""
         unsent = self._outgoing.read()
         if not unsent:
             return True
@@ -143,7 +143,7 @@ class TlsSocket:
         return False
 
     def close(self) -> None:
-        """Says good-bye if the socket takes it, and closes."""
+        """Sends close_notify if the socket accepts it, and closes."""
         if not self._outgoing.pending:
             with suppress(OSError, ValueError):
                 self.ssl.unwrap()
@@ -153,7 +153,7 @@ class TlsSocket:
 
 
 def handshake_failure(error: ssl.SSLError) -> str:
-    """Why there is no connection, and for plain text what that means."""
+    """Why the handshake failed, with a hint if the peer seems to speak plain text."""
     said = reason_of(error)
     plain = error.reason in ("HTTP_REQUEST", "WRONG_VERSION_NUMBER", "UNEXPECTED_MESSAGE")
     return f"{said} (the other side does not speak TLS here?)" if plain else said
