@@ -1,9 +1,9 @@
 """The manifest of a multi-part AOF: which files make up the data set, and in which order.
 
-At most one *base* holds everything up to the last rewrite (as RDB, or as commands); *increments*, in order,
-hold what came after; *history* files are what a rewrite has replaced and nobody has deleted yet. A manifest
-is never changed: each step makes the next one, which is written beside the old one and renamed over it, so
-the disk always has a whole one.
+At most one *base* holds everything up to the last rewrite (as RDB, or as commands). The *increments* hold the
+later changes, in order. *History* files have been replaced by a rewrite but not yet deleted. A manifest is
+immutable: each step creates a new one, which is written to a temporary file and renamed over the old one. So
+the disk always has a complete manifest.
 
     file appendonly.aof.2.base.rdb seq 2 type b
     file appendonly.aof.2.incr.aof seq 2 type i
@@ -62,7 +62,7 @@ class Manifest:
 
     @property
     def files(self) -> tuple[AofFile, ...]:
-        """Those that make up the data set, in the order they are to be loaded."""
+        """The files that make up the data set, in loading order."""
         return (*((self.base,) if self.base else ()), *self.increments)
 
     @property
@@ -80,7 +80,7 @@ class Manifest:
         return replace(self, base=base, history=(*old, *self.history)), base
 
     def with_increment(self, stem: str) -> tuple[Manifest, AofFile]:
-        """One more increment behind the others, to be written from now on."""
+        """Appends a new increment, to be written from now on."""
         sequence = self._next_sequence(FileType.INCREMENT, ".incr.")
         increment = AofFile(f"{stem}.{sequence}.incr.aof", sequence, FileType.INCREMENT)
         return replace(self, increments=(*self.increments, increment)), increment
@@ -95,7 +95,7 @@ class Manifest:
         return replace(self, history=())
 
     def _next_sequence(self, type: FileType, mark: str) -> int:
-        """History counts too: its files may still be there, and must not be written over."""
+        """History files count too: they may still exist, and must not be overwritten."""
         used = [
             file.sequence
             for file in self.all_files
@@ -169,8 +169,8 @@ def read(path: str) -> Manifest | None:
 
 
 def write(path: str, manifest: Manifest) -> None:
-    """Replaces the manifest at `path`; its name is on disk when the directory is synced. Raises
-    ManifestError; the old one remains then.
+    """Replaces the manifest at `path`; the rename is durable once the directory is synced. Raises
+    ManifestError, leaving the old manifest in place.
     """
     directory, name = os.path.split(path)
     temporary = os.path.join(directory, f"temp-{name}")

@@ -1,12 +1,11 @@
 """The bytes of an AOF → commands with their offsets.
 
-Commands are arrays of bulk strings in canonical form; between them may stand annotations, lines that begin
-with `#` (`#TS:1700000000`, the time of what follows). Blocks of a file are given to hiredis, many times
-faster than anything written here, and believed only when the commands it gives, written again, are the bytes
-that were read; whatever is out of the ordinary (an annotation, damage) is read again, carefully, from the
-last boundary.
+Commands are arrays of bulk strings in canonical form. Annotations may appear between them: lines that start
+with `#` (`#TS:1700000000`, the time of the following commands). hiredis parses the file's blocks, many times
+faster than any code here could. Its result is trusted only if re-encoding the commands reproduces the input.
+Anything unusual (an annotation, damage) is parsed again by a careful parser, from the last boundary.
 
-What is held back at the end of a file is a command that was cut, or the beginning of one.
+Bytes left over at the end of a file belong to a truncated command.
 
 Source: redis.conf, aof-timestamp-enabled; the RESP specification.
 """
@@ -22,18 +21,18 @@ import hiredis
 from node.resp.request import Request, wire_length
 
 BULK_BYTES_MAX = 4 << 30
-"""More than redis-server's proto-max-bulk-len allows anybody to write."""
+"""Larger than any argument that redis-server's proto-max-bulk-len allows."""
 ZEROS_BYTES_MAX = 64 << 20
 _HEADER_BYTES_MAX = 32
 _ANNOTATION_BYTES_MAX = 1024
 _STAR, _DOLLAR, _HASH = b"*$#"
-# Its stub knows one argument only.
+# The type stub declares only one argument.
 _encode: Callable[[tuple[bytes, ...]], bytes] = hiredis.pack_command  # type: ignore[assignment]
 _announces_much = re.compile(rb"\*\d{7}").search
 
 
 class AofFormatError(Exception):
-    """Bytes that no server wrote. `offset` is where they stand in the file."""
+    """Bytes that no server would write. `offset` is their position in the file."""
 
     def __init__(self, offset: int, text: str) -> None:
         super().__init__(text)
@@ -41,9 +40,9 @@ class AofFormatError(Exception):
 
 
 class Batch(NamedTuple):
-    """Commands that follow each other: the first begins at `offset`, behind the last is `end`.
+    """Consecutive commands, from the file offset `offset` up to `end`.
 
-    They are in canonical form, so `wire_length` tells where each of several begins.
+    They are in canonical form, so `wire_length` gives the offset of each one.
     """
 
     offset: int
@@ -62,22 +61,22 @@ class Annotation(NamedTuple):
 
 
 class Scanner:
-    """Fed with a file from `offset` on. `offset` is then always that of the first byte not given out."""
+    """Parses a file starting at `offset`. Afterwards `offset` is always the first byte not yet yielded."""
 
     def __init__(self, offset: int = 0) -> None:
         self.offset = offset
         self._raw = bytearray()  # from `offset` on
         self._reader = hiredis.Reader()
         self._known_bytes = 0  # how much of _raw the reader has
-        self._careful_until = 0  # offset up to which hiredis is of no use
+        self._careful_until = 0  # hiredis is bypassed up to this offset
 
     @property
     def rest(self) -> bytes:
-        """What belongs to nothing that was given out: of a whole file, nothing."""
+        """The bytes not yet yielded; empty after an intact file."""
         return bytes(self._raw)
 
     def feed(self, data: bytes) -> Iterator[Batch | Annotation]:
-        """What is complete with `data`. Raises AofFormatError, after all that stands before the damage."""
+        """Yields the items that `data` completes. Raises AofFormatError after the last intact item."""
         raw = self._raw
         seam = max(0, len(raw) - _HEADER_BYTES_MAX)
         raw += data
@@ -97,8 +96,8 @@ class Scanner:
             yield item
 
     def check_rest(self) -> None:
-        """Raises AofFormatError where `rest` is not the beginning of a command: hiredis waits for the end of
-        whatever looks like one.
+        """Raises AofFormatError if `rest` is not a valid start of a command. hiredis would just keep waiting
+        for the end of anything that looks like one.
         """
         if self._raw[:1] == b"*":
             self._be_careful()
@@ -117,7 +116,7 @@ class Scanner:
         self._known_bytes = 0
 
     def _many(self) -> Batch | None:
-        """As many commands as hiredis finds; None when none is complete, or when it has to be careful."""
+        """As many commands as hiredis finds; None if none is complete, or the careful parser is needed."""
         raw = self._raw
         reader = self._reader
         reader.feed(bytes(raw[self._known_bytes :]))
@@ -128,7 +127,7 @@ class Scanner:
         except (hiredis.ProtocolError, TypeError):
             self._be_careful()
             return None
-        if not all(found):  # a command of no words
+        if not all(found):  # an empty command
             self._be_careful()
             return None
         if not found:
@@ -168,7 +167,7 @@ class Scanner:
         return batch
 
     def _header(self, at: int, mark: int, what: str) -> tuple[int, int]:
-        """The number behind a mark, and where what follows begins; (0, 0) when it is not there yet."""
+        """Parses a `*` or `$` header: its number and the offset after it, or (0, 0) if incomplete."""
         raw = self._raw
         if at >= len(raw):
             return 0, 0
@@ -200,8 +199,8 @@ class Scanner:
 
 
 def ends_in_zeros(path: str, offset: int) -> bool:
-    """Whether from `offset`, a boundary, on there is a cut command at most, and then zeros to the end: what a
-    file system may leave after a power failure. Raises OSError.
+    """Whether the file, from the boundary `offset` on, holds at most a truncated command and then only zeros.
+    A file system may leave that after a power failure. Raises OSError.
     """
     with open(path, "rb") as file:
         file.seek(offset)

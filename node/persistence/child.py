@@ -1,14 +1,14 @@
 """Child processes that write the data set as it was when they were forked: one at a time.
 
-The child sees memory as it was at the fork, does one piece of work and ends with `os._exit`; its exit status
-says whether the work was done. It keeps no descriptor but its pipe and the standard ones, collects no garbage
-(which would copy pages), runs no trio, and ends by itself when its parent has died, so that an orphan never
+The child sees memory as it was at the fork, does one job and ends with `os._exit`; its exit status says
+whether the job succeeded. It keeps only its pipe and the standard descriptors. It runs neither trio nor the
+garbage collector (which would copy pages). It exits when its parent has died, so that an orphan never
 competes with the parent's successor.
 
-The pipe carries reports: how many keys are written, and how much memory the child no longer shares with its
-parent. That is what copy-on-write has cost: pages that either of the two has touched since the fork, and
-because of reference counts reading is touching. Nobody but the kernel can tell; its sum over a large process
-takes milliseconds, so it is asked for once a second at most, and at the end.
+The pipe carries reports: the number of keys written, and how much memory the child no longer shares with its
+parent. That is the cost of copy-on-write: the pages that either process has modified since the fork. Reading
+an object modifies it too, through its reference count. Only the kernel knows the figure, and needs
+milliseconds to sum it up for a large process, so the child asks at most once a second, and at the end.
 
 Source: https://redis.io/commands/info/, "Persistence"; proc(5), smaps_rollup.
 """
@@ -36,7 +36,7 @@ _DESCRIPTOR_MAX = 1 << 20
 
 
 class ChildError(Exception):
-    """The child failed: how it ended."""
+    """The child failed; the message says how it ended."""
 
 
 class Reporter:
@@ -49,7 +49,7 @@ class Reporter:
         self.keys = 0
 
     def wrote(self, keys: int) -> None:
-        """So many more keys are written. Raises OSError when there is no parent any more."""
+        """Counts `keys` more keys as written. Raises OSError if the parent has died."""
         self.keys += keys
         if time.monotonic() >= self._next_s:
             self.tell()
@@ -58,12 +58,12 @@ class Reporter:
             raise OSError("the parent process has died")
 
     def tell(self) -> None:
-        with suppress(BlockingIOError):  # a parent that does not listen has reports enough
+        with suppress(BlockingIOError):  # a full pipe: the parent has enough unread reports
             os.write(self._pipe, _REPORT.pack(self.keys, unshared_bytes()))
 
 
 def unshared_bytes() -> int:
-    """Memory that this process has written to, or alone still holds, in bytes; 0 where nobody tells."""
+    """Bytes of memory that this process has modified or no longer shares; 0 if the kernel does not say."""
     try:
         with open("/proc/self/smaps_rollup", "rb") as file:
             for line in file:
@@ -75,7 +75,7 @@ def unshared_bytes() -> int:
 
 
 class Child:
-    """A process at work: `keys_done` and `cow_bytes` of its last report, `cow_peak_bytes` the greatest."""
+    """A running child. `keys_done` and `cow_bytes` are from its last report; `cow_peak_bytes` is the peak."""
 
     def __init__(self, pid: int, pipe: int) -> None:
         self.pid = pid
@@ -89,7 +89,7 @@ class Child:
         self._status = 0
 
     async def wait(self) -> None:
-        """Takes reports until the process has ended. Raises ChildError when it failed or was killed."""
+        """Reads reports until the process has exited. Raises ChildError if it failed or was killed."""
         waiting = b""
         while data := await self._pipe.receive_some():
             waiting += data
@@ -111,7 +111,7 @@ class Child:
         self.reported_s = time.monotonic()
 
     def kill(self) -> None:
-        """Ends the process, whatever it is doing, and waits for that; nothing happens when it has ended."""
+        """Kills the process and waits for it; does nothing if it has already ended."""
         if not self._ended:
             self._ended = True
             os.kill(self.pid, signal.SIGKILL)
@@ -121,28 +121,28 @@ class Child:
         with trio.CancelScope(shield=True):
             await self._pipe.aclose()
             if not self._ended:
-                # Its end of the pipe is closed: it has done what it will do.
+                # The child has closed its end of the pipe, so its work is over.
                 self._ended = True
                 self._status = (await trio.to_thread.run_sync(os.waitpid, self.pid, 0))[1]
         return self._status
 
 
 class Forks:
-    """The children of one node. `kind` names what the one there is does ("" when there is none)."""
+    """A node's child processes. `kind` names the job of the current child ("" if there is none)."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
         self.kind = ""
         self.total = 0
         self.latest_us = 0
-        self.on_fork: list[Callable[[float], None]] = []  # told how long each fork took, in milliseconds
+        self.on_fork: list[Callable[[float], None]] = []  # called with each fork's duration in milliseconds
 
     def info(self) -> Sources:
-        """Of INFO stats."""
+        """Fields of INFO stats."""
         return {"total_forks": Of(self, "total"), "latest_fork_usec": Of(self, "latest_us")}
 
     def claim(self, kind: str) -> None:
-        """From here to `release` nobody else may fork."""
+        """Reserves the right to fork until `release`."""
         assert not self.kind, f"a child is there already: {self.kind}"
         self.kind = kind
 
@@ -161,9 +161,9 @@ class Forks:
         return pid
 
     def start(self, kind: str, work: Callable[[Reporter], None]) -> Child:
-        """Has a child do `work`, which may raise; whoever asked calls `release` when the child has ended.
+        """Runs `work`, which may raise, in a child. The caller must call `release` once the child has ended.
 
-        Raises OSError when there can be no process.
+        Raises OSError if the process cannot be created.
         """
         read_end, write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         parent = os.getpid()
@@ -188,7 +188,7 @@ def _report_work(pipe: int, parent: int, work: Callable[[Reporter], None]) -> No
 
 
 def run_child(pipe: int, work: Callable[[], None], log: Log) -> NoReturn:
-    """All that a child does."""
+    """The child's main function."""
     status = 1
     try:
         gc.disable()
@@ -196,19 +196,19 @@ def run_child(pipe: int, work: Callable[[], None], log: Log) -> NoReturn:
         work()
         status = 0
     except BrokenPipeError:
-        pass  # nobody wants the rest
+        pass  # the parent has stopped reading
     except OSError as failed:
         log.warning(f"The child process failed: {failed.strerror or failed}")
-    except BaseException:  # noqa: BLE001  nothing may leave this function in the child
+    except BaseException:  # noqa: BLE001  no exception may escape this function in the child
         log.warning("The child process failed: " + traceback.format_exc().strip())
     finally:
         os._exit(status)
 
 
 def _forget_parent(pipe: int) -> None:
-    """Drops what a copy of the process must not hold: its signal handling, and every socket and file.
+    """Drops what the child must not inherit: the signal handlers, and every socket and file.
 
-    A client's socket that stays open here would not be closed for the client when the parent closes it.
+    If a client's socket stayed open here, the client would not notice when the parent closes it.
     """
     signal.set_wakeup_fd(-1)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -1,10 +1,10 @@
-"""Files that are whole or not there: written beside their name, synced, renamed, and the directory synced.
+"""Atomic file replacement: write a temporary file, sync it, rename it, and sync the directory.
 
-A crash at any moment leaves the old version or the new one. `write` does the first half, in a child or here,
-and removes what it wrote when the disk refuses; `publish` the second.
+A crash at any moment leaves the old version or the new one. `write` does the first half, in a child or in
+this process, and removes its file on a disk error; `publish` does the second half.
 
-Two processes must not take each other's snapshot away, so whoever saves under a name holds a lock on a file
-beside it. redis-server knows nothing of it and needs not; the file is removed when the lock is let go.
+Two processes must not overwrite each other's snapshot, so the saving process locks a file next to it.
+redis-server does not know about this lock and need not; the lock file is removed on release.
 """
 
 from __future__ import annotations
@@ -19,12 +19,11 @@ from itertools import count
 
 BUFFER_BYTES = 128 * 1024
 SYNC_BYTES = 4 << 20
-"""Written between two syncs of `rdb-save-incremental-fsync`, so that no last one has to wait for everything.
-"""
+"""Bytes between two syncs with `rdb-save-incremental-fsync`, so that the final sync has little left to do."""
 
 
 class InUseError(Exception):
-    """Another process has the lock; the text says on what."""
+    """Another process holds the lock; the message names the file."""
 
 
 def write(path: str, pieces: Iterable[bytes], *, incremental_fsync: bool) -> int:
@@ -68,7 +67,7 @@ def _write(descriptor: int, data: bytes) -> None:
 
 
 def publish(temporary: str, path: str) -> None:
-    """Gives the file its name. Raises OSError, and removes the file then."""
+    """Renames the temporary file to `path`. If that fails, removes the file and raises OSError."""
     try:
         os.rename(temporary, path)
     except OSError:
@@ -79,9 +78,9 @@ def publish(temporary: str, path: str) -> None:
 
 
 def keep_aside(path: str) -> str:
-    """Gives the file a second name, under which it stays when the first is given to another file.
+    """Gives the file a second name, so that it survives when `path` is replaced.
 
-    Returns that name, the one it has already if there is one. Raises OSError.
+    Returns that name; an existing second name is reused. Raises OSError.
     """
     for number in count(1):
         kept = f"{path}.original-{number}"
@@ -108,13 +107,13 @@ def sync_directory(path: str) -> None:
 
 
 def temporary_name(path: str, pid: int) -> str:
-    """Where the snapshot `path` is written by a process."""
+    """The temporary file in which process `pid` writes the snapshot `path`."""
     directory, name = os.path.split(path)
     return os.path.join(directory, f"temp-{name}-{pid}")
 
 
 def remove_leftovers(path: str) -> None:
-    """Removes what processes left that died while they wrote `path`; to be called under its lock."""
+    """Removes the temporary files of processes that died while writing `path`. Call it under the lock."""
     directory, name = os.path.split(path)
     leftover = re.compile(rf"temp-{re.escape(name)}-\d+")
     with suppress(OSError):
@@ -124,14 +123,14 @@ def remove_leftovers(path: str) -> None:
 
 
 class NameLock:
-    """The right to save under one name at a time. It is lost with the process, however that ends."""
+    """The exclusive right to save under one file name. It ends with the process, however that exits."""
 
     def __init__(self) -> None:
         self._path = ""
         self._descriptor = -1
 
     def hold(self, path: str) -> None:
-        """Takes the lock for the file `path`, and lets go of any other; nothing happens when it is held.
+        """Takes the lock for the file `path` and releases any other; does nothing if it is already held.
 
         Raises InUseError, OSError.
         """
@@ -169,7 +168,7 @@ def _locked(lock_path: str, path: str) -> int:
                 f"Another process saves its data to {path}: each needs a dir or a dbfilename of its own"
             ) from None
         except FileNotFoundError:
-            pass  # removed: once more
+            pass  # removed meanwhile: try again
         except OSError:
             os.close(descriptor)
             raise

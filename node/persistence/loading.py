@@ -1,9 +1,9 @@
-"""A data set on its way from disk into memory: how far it is, and that clients have to wait.
+"""Tracks the progress of loading a data set from disk, and makes clients wait for it.
 
-Whoever starts a loader (of a snapshot, of an append-only file) calls `begin` with the size of what is to be
-read, and `end`; the loader calls `progress` with how much of it has been read. In between Guard.LOADING
-holds, so commands without the flag LOADING are refused, and INFO tells how it goes. Loaders work in slices:
-`await pace.breathe()` now and then lets the reactor have its turn when a slice is over.
+The code that starts a loader (for a snapshot or an append-only file) calls `begin` with the total size, and
+later `end`. The loader calls `progress` with the bytes read so far. In between, Guard.LOADING is set:
+commands without the LOADING flag are refused, and INFO reports the progress. Loaders work in time slices:
+they call `await pace.breathe()` regularly, which yields to the reactor when a slice is used up.
 
 Source: https://redis.io/commands/info/, "Persistence".
 """
@@ -31,14 +31,14 @@ class Pace:
         self._end_s = time.monotonic() + slice_s
 
     async def breathe(self) -> None:
-        """Lets others have a turn if the slice is over."""
+        """Yields to other tasks if the slice is used up."""
         if time.monotonic() >= self._end_s:
             await trio.lowlevel.checkpoint()
             self._end_s = time.monotonic() + self._slice_s
 
 
 class Loading:
-    """One per node. `on_progress` are called with every progress: what must not sleep for so long."""
+    """One per node. The `on_progress` callbacks run on each `progress`, for work that cannot wait so long."""
 
     def __init__(self, guards: Guards) -> None:
         self._guards = guards
@@ -47,7 +47,7 @@ class Loading:
         self._used_memory_bytes = 0
         self._started_s = time.time()
         self._starting = False
-        self.beside = False  # the data that are being loaded, and those that are served meanwhile
+        self.beside = False  # whether the old data is still served while the new data loads
         self.on_progress: list[Callable[[], None]] = []
 
     @property
@@ -55,19 +55,19 @@ class Loading:
         return Guard.LOADING in self._guards
 
     def expect(self) -> None:
-        """The node starts: whatever there may be to load is not there yet, and no client is to see that."""
+        """At startup: makes clients wait, so that none sees the data set before it is loaded."""
         self._starting = True
         self._guards.set(Guard.LOADING, True)
 
     def ready(self) -> None:
-        """The node has started: clients are served, with what there is."""
+        """Startup is complete: clients are served from now on."""
         self._starting = False
         self._guards.set(Guard.LOADING, False)
 
     def begin(self, total_bytes: int, *, beside: bool = False) -> None:
-        """From here on clients are told to wait; not so when the data are loaded `beside` those served now.
+        """Starts a load. Clients are told to wait, unless the data is loaded `beside` the data being served.
 
-        `total_bytes` is the size of all files to be read, 0 or less when nobody knows.
+        `total_bytes` is the size of all files to be read, 0 or less if unknown.
         """
         self.beside = beside
         self._total_bytes = total_bytes
@@ -77,21 +77,21 @@ class Loading:
         self._guards.set(Guard.LOADING_BESIDE if beside else Guard.LOADING, True)
 
     def progress(self, loaded_bytes: int, used_memory_bytes: int = 0) -> None:
-        """So much has been read of all files together; they may tell what memory their data took."""
+        """Records the bytes read from all files so far, and the memory use that the files state, if any."""
         self._loaded_bytes = loaded_bytes
         self._used_memory_bytes = used_memory_bytes
         for look in self.on_progress:
             look()
 
     def end(self) -> None:
-        """Clients are served, unless the node has more to do before that."""
+        """Ends the load. Clients are served again, unless the node is still starting."""
         self.beside = False
         self._guards.set(Guard.LOADING_BESIDE, False)
         self._guards.set(Guard.LOADING, self._starting)
 
     @property
     def elapsed_s(self) -> float:
-        """Since the beginning of the last loading."""
+        """Seconds since the last load started."""
         return time.time() - self._started_s
 
     def info(self) -> Sources:
@@ -99,7 +99,7 @@ class Loading:
         return {"loading": lambda: self.active, "async_loading": Of(self, "beside")}
 
     def status(self) -> Fields:
-        """Those about data that are being loaded, none when there are none."""
+        """The fields of INFO persistence about the load in progress; empty if there is none."""
         if not self.active and not self.beside:
             return
         loaded, total = self._loaded_bytes, max(self._total_bytes, 1)

@@ -1,8 +1,8 @@
 """A snapshot's bytes → databases.
 
-`RdbLoader` takes pieces of any size and stores what is in them; what is told about the whole (where the
-replication stream stood, libraries of functions) it keeps for whoever asked. `RdbFile` reads a file with it.
-A file that is damaged anywhere is refused, with its name and the offset, and left as it is.
+`RdbLoader` takes pieces of any size and stores their keys. It keeps the file's metadata (the replication
+position, function libraries) for the caller. `RdbFile` reads a file with it. A damaged file is refused, with
+its name and the offset, and left unchanged.
 
 Source: https://redis.io/commands/bgsave/; the RDB format as `node.rdb.file` describes it.
 """
@@ -34,17 +34,17 @@ _BYTES_IN_STEP = 64 * 1024
 
 
 class LoadError(Exception):
-    """The data on disk cannot be loaded; the text names the file, and where it is wrong."""
+    """The data on disk cannot be loaded; the message names the file and the position of the error."""
 
 
 class RdbLoader:
-    """Fed with a file, piece by piece. RdbError from any method: the file is of no use.
+    """Loads a file piece by piece. An RdbError from any method means that the file is unusable.
 
-    With `now_ms` keys whose time is over are passed over, as a primary does; None keeps them. With `merge`
-    a key that is there already is replaced, else it is an error. Without `check` a wrong checksum is none.
-    `accesses` notes what is told of the use of keys. `expired` are keys passed over, with their database's
-    index. Values that only other servers hold (of modules, and of types that are new) are an error, unless
-    `skip_modules` (rdb-skip-module-values) leaves their keys out. `relaxed` is rdb-version-check.
+    With `now_ms`, expired keys are skipped, as on a primary; None keeps them. With `merge`, an existing key
+    is replaced; otherwise it is an error. Without `check`, a wrong checksum is ignored. `accesses` records
+    the keys' idle times and frequencies. `expired` lists the skipped keys with their database index. Values
+    that only other servers support (module types and new types) are an error, unless `skip_modules`
+    (rdb-skip-module-values) leaves their keys out. `relaxed` is rdb-version-check.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class RdbLoader:
         self.expired: list[tuple[int, bytes]] = []
         self.keys_loaded = 0
         self.left_out: Counter[str] = Counter()
-        """How many keys were passed over that are not expired, by what they have."""
+        """The number of keys skipped for reasons other than expiry, by reason."""
         self.has_skipped_modules = False
 
     @property
@@ -88,20 +88,20 @@ class RdbLoader:
 
     @property
     def rest(self) -> bytes:
-        """What was fed behind the end of the file."""
+        """The bytes that were fed after the end of the file."""
         return self._reader.rest
 
     def feed(self, data: bytes) -> Iterator[None]:
-        """Takes the next bytes, in steps of milliseconds: to be iterated to the end. Raises RdbError."""
+        """Loads the next bytes in steps of milliseconds; iterate to the end. Raises RdbError."""
         return self._take(self._reader.feed(data))
 
     def close(self) -> Iterator[None]:
-        """No more bytes come. Raises RdbError when the file is not whole."""
+        """Signals the end of the input. Raises RdbError if the file is incomplete."""
         return self._take(self._reader.close())
 
     @property
     def used_memory_bytes(self) -> int:
-        """What the file says of the memory that its data took; 0 when it does not."""
+        """The memory use that the file states for its data; 0 if it states none."""
         told = self.aux.get(b"used-mem", b"")
         return int(told) if told.isdigit() else 0
 
@@ -111,7 +111,7 @@ class RdbLoader:
         return int(told) if told.isdigit() else 0
 
     def position(self) -> StreamPosition | None:
-        """Where the replication stream stood, if the file tells."""
+        """The position of the replication stream, if the file has one."""
         aux = self.aux
         replid = aux.get(b"repl-id", b"")
         offset, db = aux.get(b"repl-offset", b""), aux.get(b"repl-stream-db", b"")
@@ -150,7 +150,7 @@ class RdbLoader:
         self.left_out[f"values of {item.kind}"] += 1
 
     def _is_half_moved(self, key: bytes) -> bool:
-        """Whether its slot was on its way here from another node, which has all of its keys."""
+        """Whether the key's slot was being imported. The source node has all keys of that slot."""
         if key_slot(key) not in self._half_moved:
             return False
         self.left_out["slots that were being imported, whose owner has them"] += 1
@@ -173,7 +173,7 @@ class RdbLoader:
         self.keys_loaded += len(batch.keys)
 
     def _store_packed(self, db: int, data: bytes, start: int) -> tuple[int, int, int]:
-        """From the file's bytes into records: what a reader's `store_keys` does."""
+        """The reader's `store_keys` callback: builds records straight from the file's bytes."""
         if self._half_moved or db >= len(self._databases):
             return start, 0, 0
         uses, used_ms = (None, 0) if self._accesses is None else (self._accesses.uses, self._accesses.now_ms)
@@ -188,7 +188,7 @@ class RdbLoader:
             self._reader.is_valkeys,
         )
         if is_there and not count:
-            return start, 0, 0  # it is read once more, and refused with its name
+            return start, 0, 0  # a duplicate key: it is read again, so that the error can name it
         self.keys_loaded += count
         return end, count, missing
 
@@ -223,7 +223,7 @@ class RdbFile:
             raise LoadError(f"Can't read the RDB file {path}: {failed.strerror}") from failed
 
     async def load(self, loader: RdbLoader, loading: Loading) -> None:
-        """Loads while others have their turns. Raises LoadError."""
+        """Loads the file, yielding to other tasks between time slices. Raises LoadError."""
         pace = Pace()
         loading.begin(self.total_bytes)
         try:
@@ -234,12 +234,12 @@ class RdbFile:
             loading.end()
 
     def load_now(self, loader: RdbLoader) -> None:
-        """Loads at once, whoever waits. Raises LoadError."""
+        """Loads the file without yielding. Raises LoadError."""
         for _ in self._steps(loader):
             pass
 
     def _steps(self, loader: RdbLoader) -> Iterator[int]:
-        """After each, how many bytes are read."""
+        """Yields the number of bytes read after each step."""
         start_s = time.monotonic()
         try:
             with open(self.path, "rb", buffering=0) as file, no_collections():
@@ -266,7 +266,7 @@ class RdbFile:
 
 
 def tell_left_out(loader: RdbLoader, path: str, log: Log) -> None:
-    """Logs what was passed over of a file, and keeps the file where that is the only place to find it."""
+    """Logs the keys that were skipped, and keeps the file if it holds their only copy."""
     for what, count in loader.left_out.items():
         log.warning(f"Left out of {path}: {count} keys with {what}.")
     if loader.has_skipped_modules:
@@ -278,7 +278,7 @@ def tell_left_out(loader: RdbLoader, path: str, log: Log) -> None:
 
 @contextmanager
 def no_collections() -> Iterator[None]:
-    """While a data set is loaded everything lives, and the garbage collector would look at it in vain."""
+    """Disables the garbage collector during a load: all new objects stay alive, so it would find nothing."""
     enabled = gc.isenabled()
     gc.disable()
     try:

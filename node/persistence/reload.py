@@ -1,4 +1,4 @@
-"""The snapshot on disk, loaded: at the start, and again when DEBUG RELOAD says so."""
+"""Loads the snapshot from disk: at startup, and on DEBUG RELOAD."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from node.persistence.saving import Saving
 
 
 class Reload:
-    """Loads the snapshot. `is_replica` tells whether keys whose time is over are to be kept."""
+    """Loads the snapshot. Expired keys are kept if `is_replica` returns True."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class Reload:
         self._saving.loaded()
 
     def info(self) -> Sources:
-        """Of INFO persistence."""
+        """Fields of INFO persistence."""
         return {
             "rdb_last_load_keys_expired": Of(self, "keys_expired"),
             "rdb_last_load_keys_loaded": Of(self, "keys_loaded"),

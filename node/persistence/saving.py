@@ -1,16 +1,16 @@
-"""Saving: the data set into the file that `dbfilename` names, when somebody asks or enough has changed.
+"""Saves the data set to the file that `dbfilename` names, on request or when enough has changed.
 
-SAVE and the last save before an exit stop the server for it; BGSAVE and the save points have a child do it,
-at most one at a time. The child writes a file beside the old one; only when it is whole and on disk, and the
-parent still lives, does the parent give it its name. So a save that fails or is killed, and a disk that is
-full, leave the old file as it was, and a child that outlives its parent replaces nothing.
+SAVE and the final save before an exit block the server. BGSAVE and the save points use a child process, at
+most one at a time. The child writes a temporary file next to the old one. The parent renames that file, and
+only once it is complete and on disk. So a failed or killed save and a full disk leave the old file unchanged,
+and a child that outlives its parent replaces nothing.
 
 A background save that failed is tried again after `RETRY_DELAY_S`. Until one succeeds, clients' writes are
 refused if save points are set and stop-writes-on-bgsave-error says so (Guard.DISK).
 
-A replica cannot refuse what its primary wrote. By redis-server's rule it ends with the first change that it
-gets from its primary in that condition, since it was told to keep what it cannot keep; with
-replica-ignore-disk-write-errors it goes on, and says so.
+A replica cannot refuse its primary's writes. In that condition it follows redis-server's rule and exits on
+the first change from its primary, because it cannot persist it. With replica-ignore-disk-write-errors it
+continues and logs a warning.
 
 Source: redis.conf's chapter on snapshotting; https://redis.io/docs/management/persistence/; the log lines are
 Redis 7.2's.
@@ -66,8 +66,8 @@ _NO_CHILD = [
 
 
 class Saving:
-    """One per node. `position` tells where the replication stream stands, None when it has no history; `die`
-    ends the process at once.
+    """One per node. `position` returns the position of the replication stream, or None if there is no
+    history. `die` exits the process immediately.
     """
 
     def __init__(
@@ -97,8 +97,8 @@ class Saving:
         self._child: Child | None = None
         self._temporary = ""
         self._keys_total = 0
-        self._changes_before = 0  # of `Changes.total`, that the last save holds
-        self._changes_looked_at = 0  # by the rule for replicas
+        self._changes_before = 0  # `Changes.total` at the last save
+        self._changes_looked_at = 0  # `Changes.total` at the last `_mind_the_primary`
         self._reminded_s = -REMINDER_PERIOD_S
         self._tried_s = 0.0
         self._last_duration_s = -1
@@ -132,7 +132,7 @@ class Saving:
     # Starting and stopping
 
     def prepare(self) -> None:
-        """Takes the lock, if this node is to save by itself. Raises InUseError, OSError."""
+        """Takes the lock if save points are configured. Raises InUseError, OSError."""
         if self._config[directives.SAVE]:
             self._lock.hold(self.path)
             remove_leftovers(self.path)
@@ -143,18 +143,18 @@ class Saving:
             await trio.sleep_forever()
 
     def loaded(self) -> None:
-        """The data set is what the file holds."""
+        """Records that the data set now matches the file."""
         self._changes_before = self._changes.total
 
     def close(self) -> None:
-        """Ends the child and lets the lock go; called at the exit."""
+        """Kills the child and releases the lock; called at exit."""
         self.kill_child()
         self._lock.release()
 
-    # Saving here
+    # Saving in the foreground
 
     def save_now(self) -> None:
-        """SAVE: everybody waits. Raises SaveError; the old file is as it was then."""
+        """SAVE: blocks the server. Raises SaveError, with the old file unchanged."""
         if self.in_progress:
             raise SaveError("Background save already in progress")
         self._save()
@@ -198,7 +198,7 @@ class Saving:
         self._update_guard()
 
     def save_last(self, wanted: bool | None) -> None:
-        """The save before the exit: `wanted` True and False decide, None leaves it to the save points.
+        """The save before exit. `wanted` forces (True) or skips (False) it; None follows the save points.
 
         Raises SaveError.
         """
@@ -210,17 +210,17 @@ class Saving:
             self._save()
 
     def flushed(self) -> None:
-        """FLUSHALL: what a child still saves is outdated, and the file must not bring it back."""
+        """After FLUSHALL: kills a saving child and saves again, so the file cannot bring the data back."""
         self.kill_child()
         running = self._nursery is not None and Guard.LOADING not in self._guards
         if running and self._config[directives.SAVE]:
-            with suppress(SaveError):  # is in the log
+            with suppress(SaveError):  # already logged
                 self._save()
 
     # Saving in a child
 
     def save_in_background(self) -> None:
-        """Has a child save what there is now; there must be none. Raises SaveError, which is in the log."""
+        """Starts a child that saves the data; no other child may be running. Logs and raises SaveError."""
         assert not self._forks.kind
         assert self._nursery is not None, "the node runs"
         self._tried_s = time.monotonic()
@@ -295,7 +295,7 @@ class Saving:
         self._update_guard()
 
     def cancel(self) -> bool:
-        """Ends a save to the file; False when there is none. Copies for replicas go on."""
+        """Cancels a background save; False if there is none. Snapshots for replicas continue."""
         if self._child is None:
             return False
         self._log.notice("Background saving will be aborted due to user request")
@@ -304,7 +304,7 @@ class Saving:
         return True
 
     def kill_child(self) -> None:
-        """Ends the child, if one saves to the file, and removes what it has written."""
+        """Kills the child that saves to the file, if any, and removes its temporary file."""
         child, self._child = self._child, None
         if child is None:
             return
@@ -321,7 +321,7 @@ class Saving:
     # Time
 
     def tick(self) -> None:
-        """Called by the cron: begins what is due."""
+        """Called by the cron: starts a save if one is due."""
         if Guard.DISK in self._guards:
             self._mind_the_primary()
         if self._forks.kind or Guard.LOADING in self._guards or self._nursery is None:
@@ -335,17 +335,17 @@ class Saving:
                 self.save_in_background()
 
     def due_in_s(self) -> float:
-        """When the next save point is reached, if nothing more changes."""
+        """Seconds until the next save point is reached, if nothing more changes."""
         changes = self.changes_since
         points = [point.seconds for point in self._config[directives.SAVE] if changes >= point.changes]
         return self.last_save_s + min(points) - time.time() if changes and points else math.inf
 
     def _look_from_here(self) -> None:
-        """What the primary has changed until now is no reason to end."""
+        """Makes `_mind_the_primary` ignore the changes made so far."""
         self._changes_looked_at = self._changes.total
 
     def _mind_the_primary(self) -> None:
-        """While nothing can be saved: what a replica's primary has changed since the last look."""
+        """While saves fail: a replica exits or warns if its primary has written since the last check."""
         changes, self._changes_looked_at = self._changes_looked_at, self._changes.total
         if not self.is_replica() or changes == self._changes.total:
             return
@@ -370,7 +370,7 @@ class Saving:
                 return True
         return False
 
-    # What is told
+    # INFO
 
     def info(self) -> Sources:
         """The fields of INFO persistence about snapshots."""
@@ -386,7 +386,7 @@ class Saving:
         }
 
     def info_child(self) -> Fields:
-        """Those about the child that saves now."""
+        """The fields of INFO persistence about the child that is saving now."""
         child = self._child
         if child is None:
             return _NO_CHILD

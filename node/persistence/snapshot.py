@@ -1,19 +1,19 @@
-"""Snapshots of the whole data set, as RDB: all of it at one moment, while clients go on being served.
+"""Point-in-time RDB snapshots of the whole data set, made while clients are still served.
 
-Two ways to one cut. *In line*: a small data set is serialised between two commands, within bounds of keys,
+There are two methods. *Inline*: a small data set is serialised between two commands, within limits on keys,
 bytes and time. *Forked*: a child process (`node.persistence.child`) sees memory as it was at the fork. It
-writes a file, or for replicas a pipe; the parent reads that at the pace of whoever consumes it, and the
-pipe's own buffer holds the child back.
+writes to a file, or for replicas to a pipe. The parent reads the pipe at the consumer's pace, and the pipe's
+buffer throttles the child.
 
-A third way was measured and left: slot by slot inside of this process, where a slot not yet written is
-written before its first change. It takes no memory for copies, and a third of the clients' throughput while
-it lasts, where the child takes a processor of its own.
+A third method was measured and rejected: writing slot by slot in this process, with each unwritten slot
+written before its first change. It needs no memory for copies, but costs clients a third of their throughput
+while it runs, whereas the child uses a processor of its own.
 
-Measured (Python 3.11, two cores): 0.2 us a small key; a fork takes 4 to 8 ms at a million keys, so up to
-`INLINE_KEYS_MAX` keys stopping for the serialisation is the shorter stop. Strings for replicas are not
-compressed: LZF costs more than the serialisation.
+Measured (Python 3.11, two cores): 0.2 us per small key; a fork takes 4 to 8 ms at a million keys. So up to
+`INLINE_KEYS_MAX` keys, serialising inline is the shorter pause. Strings for replicas are not compressed: LZF
+costs more than the serialisation.
 
-No hints about slots are written: Redis 7.0 does not load a file that has them.
+No slot hints are written, because Redis 7.0 does not load a file that has them.
 
 Source: the RDB format as `node.rdb.file` describes it.
 """
@@ -38,7 +38,7 @@ from node.rdb.file import RdbWriter, Usage
 from node.rdb.primitives import FieldExpiry
 
 INLINE_KEYS_MAX = 10_000
-INLINE_BYTES_SURE = 256 * 1024  # so much is always made in line
+INLINE_BYTES_SURE = 256 * 1024  # the time budget applies only above this size
 INLINE_BYTES_MAX = 4 << 20
 INLINE_BUDGET_S = 0.005
 PIECE_BYTES = 512 * 1024
@@ -47,7 +47,7 @@ CHILD_KIND = "sync"
 
 
 class StreamPosition(NamedTuple):
-    """Where the replication stream stands at the cut: selected database, replication id, offset."""
+    """The replication stream's position at the snapshot: selected database, replication id, offset."""
 
     db: int
     replid: bytes
@@ -55,12 +55,12 @@ class StreamPosition(NamedTuple):
 
 
 class SnapshotError(Exception):
-    """The child failed: how it ended."""
+    """The child failed; the message says how it ended."""
 
 
 class Snapshots:
-    """Makes snapshots of a node's databases. `functions` gives the sources of all libraries, `usage` what
-    reads the notes of the use of keys.
+    """Makes snapshots of a node's databases. `functions` returns the source code of all libraries. `usage`
+    returns the reader of the keys' access statistics.
     """
 
     def __init__(
@@ -86,12 +86,12 @@ class Snapshots:
 
     @property
     def has_field_deadlines(self) -> bool:
-        """Whether there are hashes that Redis and Valkey want to have written in different ways."""
+        """Whether any hash has field deadlines, which Redis and Valkey encode differently."""
         return any(database.field_deadlines.at for database in self._databases)
 
     @property
     def may_fork(self) -> bool:
-        """Whether no other child is there."""
+        """Whether no other child is running."""
         return not self._forks.kind
 
     def pieces(
@@ -106,9 +106,10 @@ class Snapshots:
         field_expiry: FieldExpiry = FieldExpiry.REDIS,
         wrote: Callable[[int], None] = lambda _keys: None,
     ) -> Iterator[bytes]:
-        """The file in bounded pieces. Nothing may change before the last one is taken.
+        """Yields the file in bounded pieces. The data must not change until the last piece is read.
 
-        `field_expiry` says who is to read it; `wrote` is told how many more keys are done.
+        `field_expiry` names the kind of server that will read it. `wrote` is called with the number of newly
+        written keys.
         """
         writer = RdbWriter(
             compress=compress,
@@ -133,7 +134,7 @@ class Snapshots:
     def in_line(
         self, position: StreamPosition | None = None, field_expiry: FieldExpiry = FieldExpiry.REDIS
     ) -> bytes | None:
-        """The whole file at once; None when the data set is too large to stop for it."""
+        """The whole file at once; None if the data set is too large to block the server for."""
         if self.key_count > self.inline_keys_max:
             return None
         end_s = self._cpu_s() + INLINE_BUDGET_S
@@ -147,20 +148,20 @@ class Snapshots:
         return b"".join(pieces)
 
     def without_keys(self, position: StreamPosition, *, with_functions: bool) -> bytes:
-        """A whole file that holds the functions at most."""
+        """A complete file without keys, and optionally with the functions."""
         return b"".join(self.pieces(position, with_keys=False, with_functions=with_functions))
 
     def fork(
         self, position: StreamPosition | None = None, field_expiry: FieldExpiry = FieldExpiry.REDIS
     ) -> SnapshotChild:
-        """Cuts now, and gives the child whose pipe the file comes from. Raises OSError.
+        """Takes the snapshot now and returns the child that writes it to a pipe. Raises OSError.
 
         There must be no other child (`may_fork`).
         """
         return self.fork_writer(self.pieces(position, field_expiry=field_expiry))
 
     def fork_writer(self, pieces: Iterator[bytes]) -> SnapshotChild:
-        """The same of `pieces`, which the child makes of memory as it is now."""
+        """Like `fork`, but the child writes `pieces`, which it generates from memory as it is now."""
         read_end, write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         self._forks.claim(CHILD_KIND)
         try:
@@ -185,7 +186,7 @@ def _keys(
 
 
 def _send(pipe: int, pieces: Iterator[bytes]) -> None:
-    """What the child of a synchronisation does."""
+    """The child's job in a full sync: writes the pieces to the pipe."""
     os.set_blocking(pipe, True)
     waiting: list[bytes] = []
     size = 0
@@ -206,7 +207,7 @@ def _write(pipe: int, data: bytes) -> None:
 
 
 class SnapshotChild:
-    """A process that writes a snapshot to a pipe. Whoever made it calls `finish` or `kill` in the end."""
+    """A process that writes a snapshot to a pipe. Its creator must call `finish` or `kill` in the end."""
 
     def __init__(self, pid: int, pipe: int, on_end: Callable[[], None]) -> None:
         self.pid = pid
@@ -217,7 +218,7 @@ class SnapshotChild:
             fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
 
     async def read(self) -> bytes:
-        """The next bytes, none at the end: then `finish` tells whether the file is whole."""
+        """The next bytes, or b"" at the end; `finish` then reports whether the file is complete."""
         return await self._pipe.receive_some(PIECE_BYTES)
 
     async def finish(self) -> None:
@@ -230,7 +231,7 @@ class SnapshotChild:
             raise SnapshotError(f"exit status {code}")
 
     async def kill(self) -> None:
-        """Ends the process, whatever it is doing; nothing happens when it has ended."""
+        """Kills the process; does nothing if it has already ended."""
         if not self._reaped:
             os.kill(self.pid, signal.SIGKILL)
             await self._reap()

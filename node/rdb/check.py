@@ -1,9 +1,9 @@
-"""`shoal-node check-rdb FILE`: reads a file as a node would, and tells what is in it.
+"""`shoal-node check-rdb FILE`: reads a file as a node would, and reports its contents.
 
-What stands in front of the keys is told as it comes, each with its offset; then how many keys there are of
-each type, and how the file ends. Values that only other servers hold are counted by their type's name: a node
-leaves their keys out if rdb-skip-module-values says so, and refuses the file otherwise. Damage is told with
-the offset where reading failed, and how far it was until then.
+The records before the keys are printed as they are read, each with its offset. Then come the number of keys
+of each type, and how the file ends. Values that only other servers support are counted by type name: a node
+skips their keys with rdb-skip-module-values, and refuses the file otherwise. Damage is reported with the
+offset where reading failed, and what had been read until then.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Say = Callable[[str], None]
 
 
 def check_file(path: str, say: Say) -> int:
-    """Says what is found, a line at a time; returns the exit status: 1 for a file that cannot be loaded."""
+    """Reports its findings line by line; returns the exit status: 1 for a file that cannot be loaded."""
     say(f"[offset 0] Checking RDB file {path}")
     check = _Check(say)
     try:

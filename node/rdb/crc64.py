@@ -1,7 +1,7 @@
 """The CRC-64 that ends RDB files and DUMP payloads.
 
-The polynomial is Jones' (0xad93d23594c935a9), bits reflected, starting from 0 and with no final inversion, so
-that the checksum of `a + b` is `crc64(b, crc64(a))` and a stream is summed as it passes.
+It uses the Jones polynomial (0xad93d23594c935a9), reflected, with initial value 0 and no final inversion. So
+the checksum of `a + b` is `crc64(b, crc64(a))`, and a stream can be checksummed incrementally.
 """
 
 from __future__ import annotations

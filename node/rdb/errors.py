@@ -1,11 +1,11 @@
-"""What is wrong with bytes that should be RDB, and where."""
+"""Errors in RDB data, with their offsets."""
 
 from __future__ import annotations
 
 
 class RdbError(Exception):
-    """Bytes that are not valid RDB. `offset` is the byte (from the start of the stream) they fail at, `where`
-    ends the sentence with the key and the type of its value, if that is known.
+    """Invalid RDB data. `offset` is the position of the error from the start of the stream. `where` is a
+    suffix for the message that names the key and its type, if known.
     """
 
     def __init__(self, offset: int, text: str) -> None:
@@ -19,7 +19,7 @@ class RdbError(Exception):
 
 
 class RdbTruncatedError(RdbError):
-    """The bytes end inside an item: at least `missing` more are needed before another try makes sense."""
+    """The data ends inside an item: at least `missing` more bytes are needed before a retry can succeed."""
 
     def __init__(self, offset: int, missing: int) -> None:
         super().__init__(offset, f"the data ends {missing} bytes early")
@@ -27,14 +27,14 @@ class RdbTruncatedError(RdbError):
 
 
 class RdbUnsupportedError(RdbError):
-    """A value of a type that only others have; `kind` is such as "type array"."""
+    """A value of a type that only other servers support; `kind` is, for example, "type array"."""
 
     def __init__(self, offset: int, kind: str) -> None:
         super().__init__(offset, f"{kind} is not supported")
 
 
 class RdbEmptyError(RdbError):
-    """A collection without elements, read to its end: in a file the key is passed over, as Redis does."""
+    """An empty collection, read to its end. In a file its key is skipped, as in Redis."""
 
 
 class DumpFooterError(RdbError):

@@ -1,10 +1,10 @@
 """Whole RDB files, as streams: written piece by piece, read from pieces of any size.
 
-A file is `REDIS` and a four-digit version (`VALKEY` and three digits since Valkey 9), then records until the
-end record and the CRC-64 of everything before it. A record is an opcode (244 and above) with its own fields,
-or a key: its expiry, idle time and frequency where it has them (opcodes as well), then type code, key and
-value. Nothing here holds more than one record and what came with it, so a snapshot can go to a socket slot by
-slot, and be loaded from one while it arrives.
+A file starts with `REDIS` and a four-digit version (`VALKEY` and three digits since Valkey 9). Records
+follow, then the end record and the CRC-64 of everything before it. A record is either an opcode (244 and
+above) with its own fields, or a key: optional expiry, idle time and frequency (also opcodes), then type code,
+key and value. This module buffers only one record and the piece it arrived in, so a snapshot can be sent to a
+socket slot by slot, and be loaded while it arrives.
 """
 
 from __future__ import annotations
@@ -60,28 +60,28 @@ _CHECKSUM_SINCE_VERSION = 5
 _METADATA_SINCE_VERSION = 13
 _SHOWN_BYTES = 64  # of a key in an error
 
-# A record that stays incomplete this often is tried again only once it has grown by half: one with many
-# elements would otherwise be parsed anew with every packet.
+# After this many incomplete tries, a record is parsed again only once it has grown by half. Otherwise a
+# record with many elements would be parsed again with every packet.
 _CHEAP_TRIES = 4
 # The longest string whose length takes one byte.
 _FAST_LENGTH = 63
 # Strings that begin with a greater byte are not integers.
 _NINE = ord("9")
-# Of a piece of a table; one key may have more.
+# The size of a piece of a table; a single key may exceed it.
 _PIECE_BYTES = 64 * 1024
-# A batch is a unit of work for who takes it in, and must not become a long one.
+# The consumer handles a batch in one step, which must stay short.
 _BATCH_KEYS = 4096
 
 
 class Aux(NamedTuple):
-    """A named fact about the file; names that mean nothing to the reader are to be ignored."""
+    """A named metadata field of the file; readers must ignore names they do not know."""
 
     name: bytes
     value: bytes
 
 
 class SelectDb(NamedTuple):
-    """The keys that follow are of database `db`."""
+    """The keys that follow belong to database `db`."""
 
     db: int
 
@@ -102,7 +102,7 @@ class SlotInfo(NamedTuple):
 
 
 class SlotImport(NamedTuple):
-    """The slots that were being imported when the file was written: their keys in it may be some of many."""
+    """The slots that were being imported when the file was written; it may hold only some of their keys."""
 
     slots: frozenset[int]
 
@@ -125,7 +125,7 @@ class Key(NamedTuple):
 
 
 class ForeignKey(NamedTuple):
-    """A key whose value only another server can hold; `kind` is such as "the module type ReJSON-RL"."""
+    """A key whose value only other servers support; `kind` is, for example, "the module type ReJSON-RL"."""
 
     key: bytes
     kind: str
@@ -141,7 +141,7 @@ class Strings(NamedTuple):
 
 
 class Stored(NamedTuple):
-    """So many keys went to `store_keys`."""
+    """The number of keys that `store_keys` has stored."""
 
     key_count: int
 
@@ -156,10 +156,10 @@ Item: TypeAlias = (
     Aux | SelectDb | ResizeDb | SlotInfo | SlotImport | Function | Key | ForeignKey | Strings | Stored | End
 )
 Usage: TypeAlias = Callable[[int], tuple[int | None, int | None]]
-"""What the note of a key's use says: idle_s, freq."""
+"""Decodes a key's access statistics into (idle_s, freq)."""
 StoreKeys: TypeAlias = Callable[[int, bytes, int], tuple[int, int, int]]
-"""Given a database's number, data, and where a key begins in it. Stores keys from there on as far as it
-likes; returns where it stopped, how many they were, and how many bytes are missing there if that is why.
+"""Takes a database index, data, and the offset of a key in the data. Stores any number of keys from there on.
+Returns the offset where it stopped, the number of keys, and the missing bytes if the data ran out.
 """
 
 
@@ -168,15 +168,15 @@ def _begins_key(code: int) -> bool:
 
 
 def is_rdb(head: bytes) -> bool | None:
-    """Whether a file that begins with `head` is RDB; None when more of it has to be seen."""
+    """Whether a file that starts with `head` is an RDB; None if more bytes are needed to tell."""
     if head.startswith((_MAGIC, _VALKEY_MAGIC)):
         return True
     return None if _MAGIC.startswith(head) or _VALKEY_MAGIC.startswith(head) else False
 
 
 def read_header(header: bytes, *, relaxed: bool = False) -> int:
-    """The version that the first bytes of a file tell. Raises RdbError for one that is not known, which
-    `relaxed` (rdb-version-check) lets pass.
+    """The version in a file's header. Raises RdbError for an unknown version, unless `relaxed`
+    (rdb-version-check) is set.
     """
     is_valkey = header.startswith(_VALKEY_MAGIC)
     magic = _VALKEY_MAGIC if is_valkey else _MAGIC
@@ -194,9 +194,9 @@ def read_header(header: bytes, *, relaxed: bool = False) -> int:
 class RdbWriter:
     """Makes an RDB file. Every method returns the bytes that come next; `end()` returns the last ones.
 
-    `compress` and `checksum` are the directives rdbcompression and rdbchecksum. `field_expiry` says who is to
-    read the file, which begins with a version of theirs if it `has_field_deadlines`: hashes with such. Else
-    it says that everybody can read it.
+    `compress` and `checksum` are the directives rdbcompression and rdbchecksum. `field_expiry` names the kind
+    of server that will read the file. With `has_field_deadlines` (some hash has field deadlines), the header
+    carries that server's RDB version; otherwise it carries a version that every server reads.
     """
 
     __slots__ = ("_checksum", "_crc", "_field_expiry", "_version", "_writer")
@@ -250,7 +250,7 @@ class RdbWriter:
         return self._take()
 
     def select(self, db: int, *, key_count: int, expire_count: int) -> bytes:
-        """The keys that follow are of database `db`, which holds so many keys, and keys with an expiry."""
+        """Selects database `db` for the keys that follow, with its counts of all and of expiring keys."""
         writer = self._writer
         writer.out.append(OP_SELECT_DB)
         writer.write_length(db)
@@ -262,9 +262,9 @@ class RdbWriter:
     def tables(
         self, slots: Slots, usage: Usage | None = None, wrote: Callable[[int], None] = lambda _keys: None
     ) -> Iterator[bytes]:
-        """The keys of a database with their values, in bounded pieces. Nothing may change before the last.
+        """Yields a database's keys and values in bounded pieces. The data must not change until the last one.
 
-        `usage` reads the notes of their use; `wrote` is told how many more keys are done.
+        `usage` decodes the keys' access statistics. `wrote` is called with the number of newly written keys.
         """
         writer = TableWriter(slots, self._writer.compress, self._field_expiry.reader, usage)
         while writer.goes_on:
@@ -296,14 +296,14 @@ class RdbWriter:
 class RdbReader:
     """Reads an RDB file from pieces.
 
-    `feed(data)` gives the items that are complete; what is cut waits. It may hold a large item back although
-    its last byte is there, so the source calls `close()` when it knows that no more comes. After the End item
-    `rest` holds the bytes that follow the file (an AOF with an RDB preamble has some).
+    `feed(data)` yields the complete items and buffers the rest. It may hold back a large item even though its
+    last byte has arrived, so the caller must call `close()` at the end of the input. After the End item,
+    `rest` holds the bytes that follow the file (as in an AOF with an RDB preamble).
 
-    All raise RdbError, with the offset in the stream. After an error the reader is of no more use. How
-    collections are stored is said by `limits`. Simple keys come in batches (Strings) when `batches` says so,
-    which is five times as fast, and otherwise like all others (Key). A server that loads a file takes most
-    keys itself with `store_keys`: then only what that leaves is read here.
+    All methods raise RdbError, with the offset in the stream; the reader is unusable afterwards. `limits`
+    decides how collections are stored. With `batches`, simple keys come in batches (Strings), which is five
+    times as fast; otherwise they come singly like all others (Key). A server that loads a file parses most
+    keys itself in `store_keys`, and only the remainder is read here.
     `check` is the directive rdbchecksum, `relaxed` rdb-version-check.
     """
 
@@ -343,9 +343,9 @@ class RdbReader:
         self._batches = batches
         self._check = check
         self._store_keys = store_keys
-        self._one_by_one: Iterator[tuple[bytes, bytes | int]] = iter(())  # the rest of a batch, without
-        self._dialect = dialect  # of files of Redis
-        self._first_opcode = OP_SLOT_INFO  # of those that may stand before a key's type
+        self._one_by_one: Iterator[tuple[bytes, bytes | int]] = iter(())  # a batch being yielded as Keys
+        self._dialect = dialect  # replaced if the header is Valkey's
+        self._first_opcode = OP_SLOT_INFO  # the lowest opcode that may precede a key's type
         self._reader = Reader(b"", limits=limits)
         self._relaxed = relaxed
         self._size_bytes: int | None = None
@@ -359,31 +359,31 @@ class RdbReader:
 
     @property
     def offset(self) -> int:
-        """Where the reader stands in the stream, in bytes."""
+        """The reader's position in the stream, in bytes."""
         return self._reader.offset
 
     @property
     def is_valkeys(self) -> bool:
-        """Whether the file is in the form of Valkey since 9.0."""
+        """Whether the file has the format of Valkey 9.0 and later."""
         return self._dialect is VALKEY
 
     @property
     def rest(self) -> bytes:
-        """What was fed and belongs to no item that was given out."""
+        """The bytes that were fed but belong to no item yielded so far."""
         return b"".join([self._reader.data[self._reader.pos :], *self._pieces])
 
     def trust(self) -> None:
-        """The checksum has been looked at elsewhere."""
+        """Skips the checksum test, because the caller has already verified the checksum."""
         self._check = False
 
     def expect(self, size_bytes: int) -> None:
-        """The whole has so many bytes at most: a record that says it is longer is damaged, not waited for."""
+        """Sets the input's maximum size, so that a record claiming to be longer fails at once as damaged."""
         self._size_bytes = size_bytes
 
     def feed(self, data: bytes | bytearray | memoryview) -> Iterator[Item]:
-        """Take `data` in; the items that are complete with it.
+        """Adds `data` and yields the items that it completes.
 
-        An iterator that is left early is continued by that of the next call.
+        If an iterator is abandoned early, the next call's iterator continues where it stopped.
         """
         assert not self.ended, "fed after the End item"
         self._pieces.append(bytes(data))
@@ -391,7 +391,7 @@ class RdbReader:
         return self._items()
 
     def close(self) -> Iterator[Item]:
-        """The items held back until now. Raises RdbError unless the file is whole."""
+        """Yields the items held back until now. Raises RdbError if the file is incomplete."""
         if not self.ended:
             self._wanted_bytes = 0
             yield from self._items()
@@ -399,7 +399,7 @@ class RdbReader:
                 raise self._truncated(max(self._wanted_bytes, 1))
 
     def _truncated(self, missing: int) -> RdbError:
-        """The next item, which is not whole and never will be, is read once more for what there is to say."""
+        """The error for a truncated last item. Reads the item again, so that the error can name its key."""
         cut = RdbTruncatedError(self._reader.offset, missing)
         try:
             self._read_item()
@@ -451,7 +451,7 @@ class RdbReader:
                     return
 
     def _read_strings(self, fast_end: int) -> Strings:
-        """The records from here on that are a short string under a short key, no expiry: perhaps none."""
+        """Reads consecutive records with a short key, a short string and no expiry; there may be none."""
         reader = self._reader
         data, pos = reader.data, reader.pos
         keys: list[bytes] = []
@@ -478,13 +478,13 @@ class RdbReader:
         return Strings(keys, values, self._db)
 
     def _join_pieces(self) -> None:
-        """Make the reader's data what is left of it and the pieces; what is done with is summed up."""
+        """Joins the reader's unread data and the new pieces; adds the consumed bytes to the checksum."""
         reader = self._reader
         done = reader.pos
         if self._check:
             self._crc = crc64(memoryview(reader.data)[:done], self._crc)
         reader.base += done
-        # A large record is joined again and again. As the only owner of its bytes this extends them in place.
+        # A large record is joined repeatedly. BytesIO extends its bytes in place if it is their only owner.
         joined, reader.data = BytesIO(reader.data[done:]), b""
         joined.seek(0, SEEK_END)
         joined.writelines(self._pieces)
@@ -495,7 +495,7 @@ class RdbReader:
         self._wanted_bytes = 0
 
     def _want(self, missing: int) -> None:
-        """Raises RdbError when so much will not come."""
+        """Records how many bytes to wait for. Raises RdbError if that exceeds the expected size."""
         reader = self._reader
         if self._size_bytes is not None and reader.base + len(reader.data) + missing > self._size_bytes:
             raise self._truncated(missing)
@@ -517,7 +517,7 @@ class RdbReader:
         return version
 
     def _read_item(self) -> Item | None:
-        """The next item, or None for a record that has nothing to say."""
+        """The next item, or None for a record that yields no item."""
         if not self.version:
             self.version = self._read_version()
             return None
@@ -585,7 +585,7 @@ class RdbReader:
         )
 
     def _read_value(self, key: bytes, code: int) -> Value | ForeignKey:
-        """A module's value may be one that we have; else its key is a foreign one."""
+        """Reads a value; a module's value that is not supported here becomes a ForeignKey."""
         reader, start = self._reader, self._reader.pos
         try:
             return read_value(code, reader, self._dialect)
@@ -615,6 +615,6 @@ class RdbReader:
         if stored and self._check and stored != crc64(memoryview(reader.data)[:summed_end], self._crc):
             raise RdbError(reader.base + summed_end, "the checksum does not match")
         self.ended = True
-        # The reader may stay, but not a large value that was read.
+        # The reader may stay alive, and must not keep the bytes of a large value.
         reader.base, reader.data, reader.pos = reader.offset, reader.data[reader.pos :], 0
         return End(bool(stored))

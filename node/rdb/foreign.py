@@ -1,10 +1,10 @@
-"""Values that only other servers can hold: what they are called, and where they end.
+"""Values that only other servers support: finds their type names, and skips them.
 
-A file with one of them need not be refused for it: a reader passes over the value and gives out the key with
-the kind of its value. These are values of modules written in C. Modules may also attach metadata to any key
-since Redis 8.6; what they marked as not needed is passed over, as redis-server does without the module.
+These are the values of modules written in C. A file need not be refused because of one: the reader skips the
+value and yields the key with the kind of its value. Since Redis 8.6, modules may also attach metadata to any
+key. Metadata marked as ignorable is skipped, as redis-server does without the module.
 
-A module's data are numbers and strings, each behind a code of its kind, up to a code that says that they end.
+A module's data is a sequence of numbers and strings, each preceded by a type code and closed by an end code.
 
 Source: Redis's module API, RedisModule_SaveUnsigned and its like.
 """
@@ -14,13 +14,13 @@ from __future__ import annotations
 from node.rdb.errors import RdbUnsupportedError
 from node.rdb.primitives import Reader
 
-KEY_METADATA = 243  # stands before the type
+KEY_METADATA = 243  # precedes the type code
 MODULE_PRE_RELEASE = 6
 MODULE = 7
 CODES = frozenset((MODULE_PRE_RELEASE, MODULE))
 
 _NAME_LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-_PART_OF_REDIS = frozenset(("vectorset",))  # a module that is built in, and a type like others to its users
+_PART_OF_REDIS = frozenset(("vectorset",))  # a built-in module, which users see as an ordinary type
 _END = 0
 _UINT = 2
 _FLOAT = 3
@@ -30,7 +30,7 @@ _MAY_BE_IGNORED = 1
 
 
 def kind_of(reader: Reader) -> str:
-    """The kind of a value of a module; the reader is behind what tells it. Raises RdbError."""
+    """Reads the module id that starts a module's value, and returns the value's kind. Raises RdbError."""
     # The type's name is nine letters in the upper 54 bits; the lower ones are its encoding's version.
     module_id = reader.read_length()
     name = "".join(_NAME_LETTERS[module_id >> shift & 63] for shift in range(58, 9, -6))
@@ -38,7 +38,7 @@ def kind_of(reader: Reader) -> str:
 
 
 def pass_over(code: int, reader: Reader) -> str:
-    """The same, and moves behind the value. Raises RdbError."""
+    """Like `kind_of`, but also skips the value. Raises RdbError."""
     kind = kind_of(reader)
     if code == MODULE_PRE_RELEASE:
         raise reader.error(f"a value of {kind}, written by a pre-release of Redis 4.0")
@@ -61,7 +61,7 @@ def pass_over_module_data(reader: Reader) -> None:
 
 
 def pass_over_module_aux(reader: Reader) -> None:
-    """What a module keeps beside all keys."""
+    """Skips a module's auxiliary data, which belongs to no key."""
     reader.read_length()
     if reader.read_length() != _UINT:
         raise reader.error("module data that does not say when to load it")
@@ -70,7 +70,7 @@ def pass_over_module_aux(reader: Reader) -> None:
 
 
 def pass_over_metadata(reader: Reader) -> None:
-    """What modules attached to a key. Raises RdbError for what may not be ignored."""
+    """Skips the metadata that modules attached to a key. Raises RdbError if it must not be ignored."""
     for _ in range(reader.read_length()):
         spec = int.from_bytes(reader.read_bytes(4), "little")
         if not spec & _MAY_BE_IGNORED:

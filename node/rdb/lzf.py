@@ -1,12 +1,12 @@
 """LZF, the compression of strings in RDB.
 
-A compressed string is a row of tokens. A byte below 32 announces that many plus one literal bytes. Any other
-byte is a copy from what has been produced already: its high three bits are the length minus two (7 means that
-a byte with more follows), its low five bits and the last byte the distance minus one, at most 8192 back. A
-copy may overlap what it produces, so distance 1 repeats a byte.
+A compressed string is a sequence of tokens. A byte n below 32 is followed by n + 1 literal bytes. Any other
+byte starts a copy from the output so far. Its high three bits are the length minus two (7 means that an extra
+length byte follows). Its low five bits and the token's last byte are the distance minus one, at most 8192
+back. A copy may overlap its own output, so distance 1 repeats a byte.
 
-Strings are compressed and decompressed in `node/compiled/lzf.pyx`. What is here is asked about data that it
-refuses, to say what is wrong with them.
+`node/compiled/lzf.pyx` does the compressing and decompressing. This module diagnoses the data that the
+compiled code rejects.
 
 Source: the LZF format as Redis writes it in RDB strings.
 """
@@ -16,7 +16,7 @@ from __future__ import annotations
 from node.compiled import lzf as compiled
 from node.rdb.errors import RdbError
 
-# A three-byte token makes at most 264 bytes: more than this a byte of input is impossible.
+# A three-byte token expands to at most 264 bytes, so no input byte yields more than this.
 EXPANSION_MAX = 264 // 3
 
 MIN_LENGTH = 21
@@ -28,8 +28,8 @@ def compress(data: bytes) -> bytes | None:
 
 
 def decompress(data: bytes, length: int) -> bytes:
-    """The `length` bytes that `data` compresses. Raises RdbError (its offset counts from the start of
-    `data`).
+    """Decompresses `data` into `length` bytes. Raises RdbError, whose offset counts from the start of
+    `data`.
     """
     made = compiled.decompress(data, length)
     if made is None:
@@ -38,7 +38,7 @@ def decompress(data: bytes, length: int) -> bytes:
 
 
 def _damage(data: bytes, length: int) -> RdbError:
-    """Why `data` does not make `length` bytes."""
+    """Finds out why `data` does not decompress to `length` bytes."""
     pos = made = 0
     end = len(data)
     while pos < end:

@@ -1,10 +1,10 @@
 """What every RDB value is made of: lengths, strings and little-endian integers, read and written.
 
-A length begins with a byte whose two high bits say how it goes on: 00 six bits in this byte, 01 fourteen bits
-in this byte and the next, 10 a whole big-endian integer (0x80: 32 bits, 0x81: 64 bits). 11 is not a length
-but a string in special form: its six low bits say 0, 1, 2 for a little-endian integer of 8, 16, 32 bits that
-stands for its decimal text, or 3 for LZF (compressed length, length, compressed bytes). A plain string is a
-length and bytes.
+The two high bits of a length's first byte give its encoding. 00: six bits in this byte. 01: fourteen bits in
+this byte and the next. 10: a big-endian integer follows (0x80: 32 bits, 0x81: 64 bits). 11 marks not a length
+but a specially encoded string. Its six low bits are 0, 1 or 2 for a little-endian integer of 8, 16 or 32 bits
+that stands for its decimal text, or 3 for LZF (compressed length, length, compressed bytes). A plain string
+is a length followed by bytes.
 """
 
 from __future__ import annotations
@@ -23,26 +23,26 @@ INT16 = 0xC1
 INT32 = 0xC2
 LZF = 0xC3
 
-# No string of a server is longer; a larger length is damage, not something to wait for.
+# No server has a longer string, so a larger length means damage rather than incomplete input.
 STRING_BYTES_MAX = 1 << 40
-# A longer string is stored as it is, so that one value cannot hold the server up.
+# Longer strings are stored uncompressed, so that one value cannot stall the server.
 COMPRESS_BYTES_MAX = 1 << 20
 
 
 class FieldExpiry(Enum):
-    """Who is to read a hash whose fields have deadlines, and a stream with what only Redis 8.6 and 8.8 know.
-    Redis and Valkey have a type each for such hashes, and neither reads the other's. Of such streams the
-    others are given what they know. All else is written so that everybody reads it.
+    """The kind of server that will read the data. It matters for hashes with field deadlines: Redis and
+    Valkey each have their own type, and neither reads the other's. It also matters for streams with features
+    of Redis 8.6 and 8.8: other servers get only the parts they know. Every server can read everything else.
     """
 
     REDIS = "redis"  # since 8.8
     REDIS_7 = "redis-7"  # 7.4 to 8.4
     VALKEY = "valkey"  # since 9.0
-    APART = "apart"  # everybody, who hears of the deadlines otherwise
+    APART = "apart"  # any server; the field deadlines are sent separately
 
     @property
     def reader(self) -> int:
-        """What the engine calls them."""
+        """The engine's number for this kind of server."""
         return _READERS[self]
 
 
@@ -61,9 +61,9 @@ _INT64_LENGTH_MAX = 20
 class Reader:
     """Reads primitives from `data`, from `pos` on.
 
-    `base` is the offset of `data` in its stream, for errors; `limits` say how the collections that are read
-    are to be stored. Everything raises RdbTruncatedError where the data ends too early and RdbError where it
-    makes no sense; `pos` is then anywhere at or after where it was.
+    `base` is the offset of `data` in its stream, for errors. `limits` decides how collections are stored. All
+    methods raise RdbTruncatedError if the data ends too early and RdbError if it is invalid; `pos` may have
+    advanced by then.
     """
 
     __slots__ = ("base", "data", "limits", "pos")
@@ -76,11 +76,11 @@ class Reader:
 
     @property
     def offset(self) -> int:
-        """Where the reader stands in its stream, in bytes."""
+        """The reader's position in its stream, in bytes."""
         return self.base + self.pos
 
     def error(self, text: str) -> RdbError:
-        """The error of a value that is wrong at or shortly before where the reader stands."""
+        """An error for a value that is invalid at or shortly before the reader's position."""
         return RdbError(self.offset, text)
 
     def read_byte(self) -> int:
@@ -104,7 +104,7 @@ class Reader:
         return int.from_bytes(self.read_bytes(width_bytes), "little", signed=True)
 
     def read_length(self) -> int:
-        """A length or count, 0 to 2**64 - 1. A count is only announced: check it by reading on."""
+        """A length or count, 0 to 2**64 - 1. A count is unverified until its elements have been read."""
         first = self.read_byte()
         if first >= INT8:
             raise RdbError(self.offset - 1, f"expected a length, not the string encoding {first & 63}")

@@ -1,12 +1,12 @@
-"""DUMP payloads of big values, made and read in slices: as generators that stop every some hundred elements.
+"""Creates and reads DUMP payloads of big values in slices, as generators that yield every few hundred
+elements.
 
-What runs them (`node.key_migration.slicing`) lets others have their turn in between, so a hash of a million
-fields stops nobody for longer than any other command. The bytes are those of `node.rdb.value`, uncompressed.
-While a payload is being made its value must not change; whoever lets it change all the same has to begin
-again (a value that has grown meanwhile says so with RuntimeError).
+The driver (`node.key_migration.slicing`) lets other tasks run in between, so a hash of a million fields
+blocks the server no longer than any other command. The bytes are those of `node.rdb.value`, uncompressed. A
+value must not change while its payload is being created; if it does, the caller has to start again (a value
+that has grown meanwhile raises RuntimeError).
 
-Values that are small by nature, and the compact encodings, which configured limits keep small, are done in
-one step.
+Inherently small values, and the compact encodings, which configured limits keep small, take a single step.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ PIECE_BYTES = 256 * 1024
 
 
 def portable_slices(payload: bytes, value: Value) -> Steps[bytes]:
-    """A payload of `value` that Redis since 7.0 and Valkey read: `payload`, where they can read that.
+    """A payload of `value` that Redis 7.0 and later and Valkey can read: `payload` itself if possible.
 
-    The deadlines of a hash's fields are not in it.
+    It does not include a hash's field deadlines.
     """
     if type(value) is Hash and value.next_deadline() is not None:
         return b"".join((yield from dump_slices(value, FieldExpiry.APART)))
@@ -52,7 +52,7 @@ def portable_slices(payload: bytes, value: Value) -> Steps[bytes]:
 
 
 def dump_slices(value: Value, field_expiry: FieldExpiry = FieldExpiry.REDIS) -> Steps[list[bytes]]:
-    """What DUMP replies, in pieces of some hundred kilobytes (one for a small value)."""
+    """DUMP's reply, in pieces of a few hundred kilobytes (a single piece for a small value)."""
     pieces = yield from _body(value, field_expiry)
     pieces[-1] += version_of(pieces[0][0], field_expiry.reader).to_bytes(2, "little")
     pieces[-1] += yield from _checksum(pieces)
@@ -60,7 +60,7 @@ def dump_slices(value: Value, field_expiry: FieldExpiry = FieldExpiry.REDIS) -> 
 
 
 def _checksum(pieces: list[bytes]) -> Steps[bytes]:
-    """What a payload ends with that consists of these."""
+    """The checksum that ends a payload made of `pieces`."""
     crc = 0
     for piece in pieces:
         view = memoryview(piece)
@@ -94,7 +94,7 @@ def _body(value: Value, field_expiry: FieldExpiry) -> Steps[list[bytes]]:
 
 
 def load_slices(payload: bytes, limits: Limits = DEFAULT, *, relaxed: bool = False) -> Steps[Value]:
-    """What `node.rdb.value.load_payload` gives, with the same errors."""
+    """Like `node.rdb.value.load_payload`, with the same errors, but in slices."""
     body_end = len(payload) - FOOTER_BYTES
     dialect = payload_dialect(payload, relaxed=relaxed)
     crc = 0

@@ -1,9 +1,9 @@
 """One value to bytes and back, by type code; and the payloads of DUMP and RESTORE.
 
-Each type of the engine reads and writes its own bodies. What is written is of RDB version 10 (type
-codes up to 19), so that Redis 7.0 and Valkey load it; only hashes whose fields have deadlines need a type
-code of Redis 7.4 or one of Valkey 9 (`FieldExpiry`). A payload says the oldest version that knows its type
-code, so that an older server can say what is wrong.
+Each type of the engine reads and writes its own bodies. Values are written in RDB version 10 (type codes up
+to 19), so that Redis 7.0 and Valkey load them; only hashes with field deadlines need a type code of Redis 7.4
+or Valkey 9 (`FieldExpiry`). A payload carries the oldest version that knows its type code, so that an older
+server can report a useful error.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ import node.engine.streams.saving
 import node.engine.vectors.files
 import node.engine.vectors.object
 import node.engine.zsets.files
-import node.engine.zsets.object  # noqa: F401 - types say how they stand in files, and what Python sees of them
+import node.engine.zsets.object  # noqa: F401 - each type registers its RDB codec and its Python class
 from node.base.steps import Steps, at_once
 from node.engine.files.value import ValueReader, ValueWriter, is_registered, knows_version, version_of
 from node.rdb.crc64 import crc64
@@ -40,7 +40,7 @@ from node.rdb.foreign import (
 from node.rdb.primitives import FieldExpiry, Reader, Writer
 from node.values.limits import DEFAULT, Limits
 
-# What is under a key: bytes or int for a string, for the rest an object of its type in the engine.
+# A key's value: bytes or int for a string, otherwise an object of its engine type.
 Value: TypeAlias = object
 
 WRITTEN_VERSION = 10
@@ -50,7 +50,7 @@ WRITTEN_VERSIONS = {
     FieldExpiry.VALKEY: 80,
     FieldExpiry.APART: WRITTEN_VERSION,
 }
-"""Of what has a hash whose fields have deadlines."""
+"""The RDB version written for data that includes a hash with field deadlines."""
 _VALKEYS_VERSION_MIN = 80
 
 STRING = 0
@@ -85,7 +85,7 @@ TYPE_NAMES = {
     28: "array",
 }
 
-WRITTEN_TYPE_MAX = 19  # without hashes whose fields have deadlines, and types that came later
+WRITTEN_TYPE_MAX = 19  # except for hashes with field deadlines, and newer types
 # From 22 on Valkey gives codes other meanings than Redis.
 _VALKEY_TYPE_NAMES = {
     **{code: name for code, name in TYPE_NAMES.items() if code < 22},
@@ -98,8 +98,8 @@ FOOTER_BYTES = 10
 
 
 class Dialect(NamedTuple):
-    """What type codes mean: the names of all that there are, and those of which only the end can be found
-    (`node.rdb.foreign`).
+    """The meaning of type codes: `names` has all known codes, and `foreign` the codes of values that can only
+    be skipped (`node.rdb.foreign`).
     """
 
     names: Mapping[int, str]
@@ -112,9 +112,9 @@ VALKEY = Dialect(_VALKEY_TYPE_NAMES, is_valkeys=True)
 
 
 def dialect_of(version: int, *, relaxed: bool = False) -> Dialect | None:
-    """That of an RDB version; None when it is not known, unless `relaxed` takes what is newer for the same.
+    """The dialect of an RDB version; None if it is unknown, unless `relaxed` accepts newer versions.
 
-    Valkey counts from 80 on since its release 9.0.
+    Valkey numbers its versions from 80 since its release 9.0.
     """
     if not relaxed and not knows_version(version):
         return None
@@ -122,7 +122,7 @@ def dialect_of(version: int, *, relaxed: bool = False) -> Dialect | None:
 
 
 def write_value(value: Value, out: Writer, field_expiry: FieldExpiry = FieldExpiry.REDIS) -> int:
-    """Append the body of `value` to `out`; its type code, which belongs before the key, is returned."""
+    """Appends the body of `value` to `out`; returns its type code, which goes before the key."""
     if isinstance(value, bytes):
         out.write_string(value)
     elif isinstance(value, int):
@@ -135,16 +135,16 @@ def write_value(value: Value, out: Writer, field_expiry: FieldExpiry = FieldExpi
 
 
 def read_value(type_code: int, reader: Reader, dialect: Dialect = REDIS) -> Value:
-    """The value of `type_code` whose body begins where `reader` stands.
+    """Reads a value of type `type_code` whose body starts at the reader's position.
 
-    Raises RdbUnsupportedError for a type that only others have, RdbError for a type that RDB does not have or
+    Raises RdbUnsupportedError for a type that only other servers support, and RdbError for an unknown type or
     a bad body.
     """
     return at_once(read_steps(type_code, reader, dialect, in_steps=False))
 
 
 def read_steps(type_code: int, reader: Reader, dialect: Dialect, *, in_steps: bool = True) -> Steps[Value]:
-    """The same in steps, for a body that is known to be whole."""
+    """Like `read_value`, but in steps. The body must be complete."""
     if type_code == STRING:
         return reader.read_scalar()
     if type_code not in dialect.names:
@@ -172,7 +172,7 @@ def read_steps(type_code: int, reader: Reader, dialect: Dialect, *, in_steps: bo
 def dump_payload(
     value: Value, *, compress: bool = True, field_expiry: FieldExpiry = FieldExpiry.REDIS
 ) -> bytes:
-    """What DUMP replies: type code, body, RDB version (2 bytes) and CRC-64 (8 bytes), both little-endian."""
+    """DUMP's reply: type code, body, RDB version (2 bytes) and CRC-64 (8 bytes), both little-endian."""
     writer = Writer(compress=compress)
     out = writer.out
     out.append(0)
@@ -183,7 +183,7 @@ def dump_payload(
 
 
 def payload_dialect(payload: bytes, *, relaxed: bool) -> Dialect:
-    """What the version in a payload's footer means. Raises DumpFooterError."""
+    """The dialect of the version in a payload's footer. Raises DumpFooterError."""
     if len(payload) < FOOTER_BYTES:
         raise DumpFooterError(0, f"a DUMP payload of {len(payload)} bytes has no footer")
     version = int.from_bytes(payload[-FOOTER_BYTES:-8], "little")
@@ -194,7 +194,7 @@ def payload_dialect(payload: bytes, *, relaxed: bool) -> Dialect:
 
 
 def read_type(reader: Reader, dialect: Dialect) -> int:
-    """The type code that a payload begins with, but for what modules attached to the key. Raises RdbError."""
+    """Reads a payload's type code, skipping any module metadata before it. Raises RdbError."""
     code = reader.read_byte()
     if code == KEY_METADATA and dialect is REDIS:
         pass_over_metadata(reader)
@@ -203,16 +203,16 @@ def read_type(reader: Reader, dialect: Dialect) -> int:
 
 
 def has_checksum(payload: bytes) -> bool:
-    """Redis 8 writes none, but zeros, into what its nodes send each other."""
+    """Redis 8 writes zeros instead of a checksum in the payloads that its nodes send each other."""
     return payload[-8:] != bytes(8)
 
 
 def load_payload(payload: bytes, limits: Limits = DEFAULT, *, relaxed: bool = False) -> Value:
-    """The value of a DUMP payload of any known RDB version, collections stored as `limits` say. `relaxed`
-    (rdb-version-check) takes newer versions too.
+    """The value of a DUMP payload of any known RDB version, with collections stored according to `limits`.
+    `relaxed` (rdb-version-check) accepts newer versions too.
 
-    Raises DumpFooterError where RESTORE says that the payload's version or checksum is wrong, and any other
-    RdbError where it says that the data has a bad format.
+    Raises DumpFooterError for RESTORE's "version or checksum are wrong", and any other RdbError for its "Bad
+    data format".
     """
     body_end = len(payload) - FOOTER_BYTES
     dialect = payload_dialect(payload, relaxed=relaxed)

@@ -1,7 +1,6 @@
-"""The increment that is being written: appended to in whole pieces, or not at all.
+"""The increment that is being written. Each append is all or nothing.
 
-A write that the disk takes only in part is undone by truncating, so that the next one does not stand behind
-half a command.
+A partial write is undone by truncating the file, so that the next write does not follow half a command.
 """
 
 from __future__ import annotations
@@ -11,9 +10,7 @@ from contextlib import suppress
 
 
 class AppendError(Exception):
-    """The disk did not take it. `written` bytes of it stand in the file all the same and could not be
-    removed.
-    """
+    """The write failed. `written` bytes of it are in the file anyway and could not be removed."""
 
     def __init__(self, failed: OSError, written: int) -> None:
         super().__init__(failed.strerror or str(failed))
@@ -24,14 +21,14 @@ class Appender:
     """A file open for appending. `size` counts the bytes in it."""
 
     def __init__(self, path: str, *, fresh: bool) -> None:
-        """With `fresh` what stands in the file is dropped. Raises OSError."""
+        """With `fresh`, the file is truncated first. Raises OSError."""
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | (os.O_TRUNC if fresh else 0)
         self.path = path
         self._descriptor = os.open(path, flags, 0o644)
         self.size = os.fstat(self._descriptor).st_size
 
     def append(self, data: bytes) -> None:
-        """All of `data`, or nothing. Raises AppendError."""
+        """Appends all of `data`, or nothing. Raises AppendError."""
         view = memoryview(data)
         done = 0
         try:
@@ -47,7 +44,7 @@ class Appender:
         self.size += done
 
     def sync(self) -> None:
-        """Returns when all is on disk. May be called in a thread. Raises OSError."""
+        """Returns once all data is on disk. May be called in a thread. Raises OSError."""
         os.fdatasync(self._descriptor)
 
     def close(self) -> None:

@@ -1,12 +1,12 @@
-"""`shoal-node check-aof [--fix | --salvage] MANIFEST|FILE`: what is wrong with an AOF, where, and what
-can be cut off.
+"""`shoal-node check-aof [--fix | --salvage] MANIFEST|FILE`: reports where an AOF is damaged and what can be
+cut off.
 
-A file is whole up to some offset. What follows may be a tail that a crash left (a cut command, a transaction
-without its end, zeros, anything behind which no command comes): it can be cut off, if the file is the last
-one, and is kept in a file of its own. Damage in the middle, with commands behind it, is only reported: to cut
-there throws away what is whole. --salvage does it, wherever the damage is, says what is lost, and keeps it.
+A file is intact up to some offset. The rest may be a torn tail from a crash: a partial command, an unfinished
+transaction, zeros, or anything else that no command follows. In the last file such a tail can be cut off, and
+is kept in a separate file. Damage in the middle is only reported, because cutting there would discard intact
+commands. --salvage cuts at the damage wherever it is, reports what is lost, and keeps a copy.
 
-Exit status: 0 when all is well (or has been repaired), 1 when not, 2 for a wrong call.
+Exit status: 0 if the AOF is valid (or has been repaired), 1 if not, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -45,9 +45,10 @@ Ask = Callable[[str], bool]
 
 @dataclass(slots=True)
 class Finding:
-    """What is known of one file: whole up to `whole_bytes`, of `size_bytes`. `problem` is "" for a good one.
+    """The result for one file: `whole_bytes` of `size_bytes` are intact. `problem` is "" for a valid file.
 
-    `cuttable` when nothing of worth follows. `later_at` is where what is later than a time asked for begins.
+    `cuttable` is true if nothing of value follows. `later_at` is the offset of the first data that is newer
+    than the requested timestamp.
     """
 
     path: str
@@ -56,7 +57,7 @@ class Finding:
     commands: int = 0
     has_rdb: bool = False
     keys: int = 0
-    foreign: Counter[str] = field(default_factory=Counter)  # keys with values that only others can hold
+    foreign: Counter[str] = field(default_factory=Counter)  # keys of types that only other servers support
     problem: str = ""
     cuttable: bool = False
     first_stamp_s: int | None = None
@@ -65,7 +66,7 @@ class Finding:
 
 
 def examine(path: str, until_s: int | None = None) -> Finding:
-    """Reads a file of an AOF through. With `until_s`, Unix time, looks for what is later. Raises OSError."""
+    """Reads a whole AOF file. With `until_s` (Unix time), also looks for newer data. Raises OSError."""
     found = Finding(path, size_bytes=os.stat(path).st_size)
     with open(path, "rb") as file:
         begins_with_rdb = is_rdb(file.read(HEADER_BYTES))
@@ -84,7 +85,7 @@ def examine(path: str, until_s: int | None = None) -> Finding:
 
 
 def _read_rdb(found: Finding, file: BinaryIO) -> bytes:
-    """Returns what was read behind the RDB part."""
+    """Returns the bytes that were read after the RDB part."""
     found.has_rdb = True
     reader = RdbReader()
     try:
@@ -107,15 +108,15 @@ def _count_keys(found: Finding, items: Iterable[Item]) -> None:
 
 
 class _Commands:
-    """The part of a file that is commands, from `offset` on."""
+    """Checks the command part of a file, starting at `offset`."""
 
     def __init__(self, found: Finding, offset: int, until_s: int | None) -> None:
         self._found = found
         self._until_s = until_s
         self._scanner = Scanner(offset)
-        self._multi_at: int | None = None  # where a transaction begins that has not ended
-        self.damaged_at: int | None = None  # what stands there no server writes
-        self.broken_at: int | None = None  # the same, or where a command begins that has no end
+        self._multi_at: int | None = None  # offset of the open transaction's MULTI
+        self.damaged_at: int | None = None  # offset of bytes that no server would write
+        self.broken_at: int | None = None  # `damaged_at`, or the offset of an incomplete command
 
     def feed(self, data: bytes) -> None:
         try:
@@ -183,7 +184,7 @@ class _Commands:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What the command line asks for."""
+    """The parsed command line."""
 
     path: str
     fix: bool = False
@@ -197,7 +198,7 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a file stands in an AOF of several: the manifest, and the files that are loaded after it."""
+    """A file's position in a multi-part AOF: the manifest, and the files that are loaded after it."""
 
     manifest_path: str
     manifest: Manifest
@@ -205,7 +206,7 @@ class Place:
 
 
 def parse_order(words: Sequence[str]) -> Order | None:
-    """None when the call is wrong."""
+    """Returns None on a usage error."""
     rest = list(words)
     fix, salvaging, until_s = False, False, None
     while rest and rest[0].startswith("--"):
@@ -222,7 +223,7 @@ def parse_order(words: Sequence[str]) -> Order | None:
 
 
 def main(words: Sequence[str], say: Say, ask: Ask) -> int:
-    """Returns the exit status. `ask` puts a question, and is True for yes."""
+    """Returns the exit status. `ask` prompts the user and returns True for yes."""
     order = parse_order(words)
     if order is None:
         say(USAGE.rstrip())
@@ -239,7 +240,7 @@ def main(words: Sequence[str], say: Say, ask: Ask) -> int:
 
 @contextmanager
 def _alone(directory: str) -> Iterator[None]:
-    """While no node of ours writes in the directory, nor begins to. Raises OSError when one does."""
+    """Locks the directory so that no Shoal node can write in it. Raises OSError if a node holds the lock."""
     descriptor = os.open(directory or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -284,7 +285,7 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
 
 
 def _check_file(order: Order, path: str, say: Say, ask: Ask, place: Place | None = None) -> bool:
-    """Whether the file is good in the end. Raises OSError, ManifestError."""
+    """Returns whether the file is valid afterwards. Raises OSError, ManifestError."""
     found = examine(path, order.until_s)
     what = f"RDB with {found.keys} keys, " if found.has_rdb else ""
     say(
@@ -311,7 +312,7 @@ def _time(stamp_s: int) -> str:
 
 
 def _offer_salvage(found: Finding, place: Place | None, say: Say, ask: Ask) -> bool:
-    """Ends the AOF where the damage begins, if that is wanted; True when it is good then."""
+    """Cuts the AOF where the damage starts, if the user agrees; True if the AOF is valid afterwards."""
     at = found.whole_bytes
     if found.has_rdb and not at:
         say("  Nothing can be salvaged: the damage is in the RDB part. Restore the file from a copy.")
@@ -336,13 +337,13 @@ def _offer_salvage(found: Finding, place: Place | None, say: Say, ask: Ask) -> b
 
 
 def _commands(lost: Counter[str]) -> str:
-    """For people: how many commands, and of which kinds most."""
+    """Formats the number of commands and their most frequent names."""
     names = ", ".join(f"{count} {name}" for name, count in lost.most_common(_NAMES_SHOWN))
     return f"{lost.total()} whole commands" + (f" ({names})" if names else "")
 
 
 def _offer_cut(order: Order, found: Finding, at: int, say: Say, ask: Ask, *, is_last: bool) -> bool:
-    """Cuts a file, if that may be and is wanted; True when it is good then."""
+    """Truncates a file if that is safe and the user agrees; True if the file is valid afterwards."""
     size_bytes = found.size_bytes - at
     wanted = order.fix if found.problem else True
     if found.problem and not found.cuttable:

@@ -1,8 +1,8 @@
-"""A data set → the commands that make it, for a base that is no RDB (aof-use-rdb-preamble no).
+"""A data set → the commands that recreate it, for a base that is not an RDB (aof-use-rdb-preamble no).
 
-Collections are made by several commands of `ITEMS_PER_COMMAND` elements, so that none is long to run.
+A collection is split over commands of `ITEMS_PER_COMMAND` elements each, so that no command runs for long.
 
-Source: redis.conf, aof-use-rdb-preamble; https://redis.io/commands/xsetid/ and xclaim/ for what makes a
+Source: redis.conf, aof-use-rdb-preamble; https://redis.io/commands/xsetid/ and xclaim/ for how to recreate a
 stream.
 """
 
@@ -38,10 +38,10 @@ def data_set_commands(
     wrote: Callable[[int], None] = lambda _keys: None,
     reader: FieldExpiry = FieldExpiry.REDIS,
 ) -> Iterator[bytes]:
-    """The bytes of an AOF, in pieces; with `stamp_s`, Unix time, the first is an annotation.
+    """Yields the bytes of an AOF in pieces; with `stamp_s` (Unix time), the first piece is an annotation.
 
-    `functions` are sources of libraries; `wrote` is told how many more keys are done; `reader` is who is to
-    read them. Nothing may change before the last piece is taken.
+    `functions` holds the source code of libraries. `wrote` is called with the number of newly written keys.
+    `reader` is the kind of server that will read them. The data must not change until the last piece is read.
     """
     if stamp_s is not None:
         yield b"#TS:%d\r\n" % stamp_s
@@ -60,9 +60,9 @@ def data_set_commands(
 def slot_commands(
     partition: Partition, deadlines: KeyDeadlines, reader: FieldExpiry = FieldExpiry.REDIS
 ) -> Iterator[tuple[bytes, int]]:
-    """What makes a slot's keys with their deadlines, in pieces; with each, how many more keys are done.
+    """Yields the commands for a slot's keys and deadlines in pieces, each with the number of keys it ends.
 
-    A piece may end within a key. Nothing may change before the last one is taken.
+    A piece may end in the middle of a key. The data must not change until the last piece is read.
     """
     waiting: list[bytes] = []
     waiting_bytes = keys = 0
@@ -92,7 +92,7 @@ def _keys(partition: Partition, deadlines: KeyDeadlines, reader: FieldExpiry) ->
 
 
 def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.REDIS) -> Iterator[Words]:
-    """What makes `value` at `key`, where nothing is, for values that `KeyCommands` leaves out."""
+    """The commands that create `value` at a missing `key`, for values that `KeyCommands` does not handle."""
     kind = type(value)
     if kind is Stream:
         commands = _stream(key, value)
@@ -101,7 +101,7 @@ def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.R
         words = (word for name, text, _ in value.fields() for word in (name, text))
         yield from _chunked(b"HMSET", key, words, 2)
         yield from field_deadline_commands(key, value)
-    elif kind is Vectors:  # whose graph no command tells
+    elif kind is Vectors:  # no command can reproduce its graph
         yield [b"RESTORE", key, b"0", dump_payload(value)]
     else:
         assert kind is Array, kind
@@ -121,7 +121,7 @@ def _array(key: bytes, array: Array) -> Iterator[Words]:
 
 
 def field_deadline_commands(key: bytes, value: Hash) -> Iterator[Words]:
-    """What gives the fields of the hash at `key` their deadlines."""
+    """The commands that set the field deadlines of the hash at `key`."""
     if value.next_deadline() is None:
         return
     fields_at: defaultdict[int, Words] = defaultdict(list)
@@ -141,7 +141,7 @@ def _stream(key: bytes, stream: Stream) -> Iterator[Words]:
             key,
             b"0",
             dump_payload(stream),
-        ]  # XCLAIM and XIDMPRECORD know no entries that are gone
+        ]  # XCLAIM and XIDMPRECORD cannot refer to deleted entries
         return
     following = stream.first_id
     while entries := stream.entries(following, count=ITEMS_PER_COMMAND):
@@ -161,7 +161,7 @@ def _stream(key: bytes, stream: Stream) -> Iterator[Words]:
 
 
 def _referred_to(stream: Stream) -> Iterator[int]:
-    """Entries that groups have pending, or that producers may send again."""
+    """Ids of the entries that are pending in a group, or that a producer may send again."""
     for group in stream.groups.values():
         yield from group.pending
     if stream.producers is not None:

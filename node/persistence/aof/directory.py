@@ -1,8 +1,8 @@
 """The directory of a multi-part AOF: its manifest and the files that it names.
 
-A file is there before the manifest names it, and the manifest forgets it before it is deleted, so a crash
-between any two steps leaves a manifest whose files are all there. The directory is locked (flock) by the node
-that writes in it; redis-server takes no notice of that, and leaves no lock behind.
+A file is created before the manifest lists it, and leaves the manifest before it is deleted. So after a crash
+between any two steps, every listed file exists. The node that writes in the directory locks it (flock);
+redis-server ignores that lock and takes none itself.
 
 Source: redis.conf's chapter on append-only mode; names and steps are those of Redis 7.0.
 """
@@ -26,8 +26,8 @@ _TEMPORARY_BASE = "temp-rewriteaof-bg-"
 
 
 class AofDirectory:
-    """`path` is the directory, `stem` what all names begin with, `parent` where the AOF of Redis before 7.0
-    would be (one file, named `stem`).
+    """`path` is the directory and `stem` the prefix of all file names. `parent` is where Redis before 7.0
+    kept its AOF (a single file named `stem`).
     """
 
     def __init__(self, parent: str, name: str, stem: str, notice: Notice) -> None:
@@ -49,7 +49,7 @@ class AofDirectory:
     # Opening
 
     def open(self) -> None:
-        """Makes the directory if need be, locks it and reads the manifest. Raises AofError."""
+        """Creates the directory if needed, locks it and reads the manifest. Raises AofError."""
         if self._lock >= 0:
             return
         try:
@@ -75,7 +75,7 @@ class AofDirectory:
         self._remove_leftovers()
 
     def _remove_leftovers(self) -> None:
-        """What a rewrite left unfinished when the node ended. Nobody else writes here."""
+        """Removes the temporary files of a rewrite that an exit interrupted. No other process writes here."""
         for name in os.listdir(self.path):
             if name.startswith(_TEMPORARY_BASE) or name == os.path.basename(self._temporary_increment):
                 with suppress(OSError):
@@ -87,9 +87,9 @@ class AofDirectory:
             self._lock = -1
 
     def upgrade(self) -> None:
-        """Makes the one file of a Redis before 7.0 the base, and moves it here. Raises AofError.
+        """Moves the single-file AOF of Redis before 7.0 here and makes it the base. Raises AofError.
 
-        When that was begun before and broken off, it goes on.
+        An interrupted upgrade is resumed.
         """
         old = os.path.join(self.parent, self.stem)
         if not os.path.isfile(old):
@@ -127,7 +127,7 @@ class AofDirectory:
         return found
 
     def written_s(self) -> float:
-        """When a file of it was written last, before it is opened; 0.0 when there is none."""
+        """The latest modification time of its files, or 0.0 if there are none. For use before `open`."""
         with suppress(OSError):
             return max((entry.stat().st_mtime for entry in os.scandir(self.path)), default=0.0)
         return 0.0
@@ -135,7 +135,7 @@ class AofDirectory:
     # Steps
 
     def last_increment(self) -> Appender:
-        """The increment to go on with: the last one, or a new one. Raises AofError."""
+        """Opens the last increment for appending, or creates one. Raises AofError."""
         if self.manifest.increments:
             increment = self.manifest.increments[-1]
             self._notice(f"Opening AOF incr file {increment.name} on server start")
@@ -143,7 +143,7 @@ class AofDirectory:
         return self.new_increment("server start")
 
     def new_increment(self, occasion: str) -> Appender:
-        """One more increment, in the manifest when this returns. Raises AofError, and nothing has changed."""
+        """Creates an increment and adds it to the manifest. Raises AofError, with nothing changed."""
         after, increment = self.manifest.with_increment(self.stem)
         appender = self._open(self.path_of(increment), fresh=True)
         try:
@@ -159,7 +159,7 @@ class AofDirectory:
         return os.path.join(self.path, f"temp-{self.stem}.incr")
 
     def temporary_increment(self) -> Appender:
-        """What is written while the AOF's first base is in the making; the manifest does not name it yet.
+        """Opens the increment used while the first base is being written; the manifest does not list it yet.
 
         Raises AofError.
         """
@@ -174,9 +174,9 @@ class AofDirectory:
         return os.path.join(self.path, f"{_TEMPORARY_BASE}{os.getpid()}.aof")
 
     def install_base(self, temporary: str, suffix: str, *, first: bool, keep: int) -> None:
-        """Ends a rewrite: the file at `temporary` is the base now, all increments but the last `keep` are
-        history. With `first` the temporary increment becomes the only one. Raises AofError, and the manifest
-        is as it was.
+        """Finishes a rewrite: the file `temporary` becomes the base, and all increments but the last `keep`
+        become history. With `first`, the temporary increment becomes the only one. Raises AofError, with the
+        manifest unchanged.
         """
         after, base = self.manifest.with_base(self.stem, suffix)
         new_path = self.path_of(base)
@@ -200,9 +200,9 @@ class AofDirectory:
         self._notice(f"Successfully renamed the temporary AOF base file {temporary} into {base.name}")
 
     def forget_history(self) -> list[str]:
-        """Takes history out of the manifest; returns the paths, to be deleted. Raises AofError.
+        """Removes the history files from the manifest and returns their paths for deletion. Raises AofError.
 
-        None while a power failure could bring the manifest back that needs those files.
+        Returns no paths while a power failure could restore an older manifest that needs those files.
         """
         if not self._names_synced:
             return []

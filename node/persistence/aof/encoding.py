@@ -1,8 +1,8 @@
 """Commands → bytes of an append-only file, many at once.
 
-Most commands have two or three words, none of them long. The bytes around their words are looked up, and one
-join copies everything: 0.12 us for a SET, where hiredis takes 0.29 us for each command, and less than twice
-that for the formatting of Python. All other commands are left to hiredis.
+Most commands have two or three short arguments. Their RESP framing comes from lookup tables, and a single
+join copies everything. That takes 0.12 us for a SET; hiredis takes 0.29 us per command, and Python's
+formatting less than twice that. All other commands are left to hiredis.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ _END = b"\r\n"
 
 
 def encode_commands(commands: Iterable[list[bytes] | bytes], before: bytes = b"") -> bytes:
-    """The commands as arrays of bulk strings, one behind the other, behind the bytes `before`.
+    """Encodes the commands as consecutive arrays of bulk strings, after the prefix `before`.
 
-    Commands that are such arrays already stay as they are.
+    Commands that are already encoded are copied unchanged.
     """
     parts = [before]
     head_of_2, head_of_3, between, end = _HEAD_OF_2, _HEAD_OF_3, _BETWEEN, _END
@@ -42,6 +42,6 @@ def encode_commands(commands: Iterable[list[bytes] | bytes], before: bytes = b""
                 parts += (head_of_2[len(name)], name, between[len(key)], key, end)
             else:
                 parts.append(_encode(tuple(argv)))
-        except IndexError:  # a long word
+        except IndexError:  # an argument too long for the tables
             parts.append(_encode(tuple(argv)))
     return b"".join(parts)

@@ -1,19 +1,19 @@
-"""An AOF → the data set: its files are read in order, and their commands run as those of a primary.
+"""An AOF → the data set: its files are read in order, and their commands run as if a primary had sent them.
 
-A base may be RDB, and so may be the beginning of any file; all else is commands. They run in slices, so that
-clients are answered (with LOADING) and the cluster bus breathes. Nothing expires meanwhile: what a command
-changed long ago must be there for the next one. The commands between MULTI and EXEC wait for the EXEC.
+A base may be an RDB, and any file may start with one; everything else is commands. They run in time slices,
+so that clients get replies (LOADING) and the cluster bus is served. Nothing expires during the load, because
+each command must find what earlier commands left. Commands between MULTI and EXEC are held until the EXEC.
 
-Files end where a crash or a full disk cut them. What is whole is loaded; the tail of the last file, from the
-last boundary on (the beginning of a transaction that has no end included: redis-server cuts inside of it and
-then loses what is written behind the MULTI that it leaves), is cut off, if aof-load-truncated allows it. A
-file system may also leave zeros behind what was written; they belong to no command, and are cut off with the
-rest. Anything else refuses the whole AOF, with file and offset, and leaves it as it is.
+A crash or a full disk may cut a file short. The intact part is loaded. If aof-load-truncated allows it, the
+last file is truncated at its last boundary. An unfinished transaction is removed entirely: redis-server cuts
+inside it, leaves the MULTI, and then loses what is written after that. A file system may also leave zeros
+after the written data; they are cut off with the tail. Any other damage makes the load fail with the file
+name and offset, and the AOF is left unchanged.
 
-So does a command that this node does not understand (`node.registry.foreign`): without it acknowledged writes
-would be missing, and what follows a SELECT that is refused would go into another database. redis-server
-refuses commands and subcommands that it does not know, and passes over all else. A command that fails for the
-data it finds is passed over here too, and told of, unless propagation-error-behavior is panic.
+A command that this node does not understand (`node.registry.foreign`) also makes the load fail. Skipping it
+would lose acknowledged writes, and the commands after a refused SELECT would go to the wrong database.
+redis-server refuses unknown commands and subcommands, and ignores all other errors. Here too, a command that
+fails because of the data it finds is skipped, and logged, unless propagation-error-behavior is panic.
 
 Source: redis.conf, aof-load-truncated, aof-use-rdb-preamble and propagation-error-behavior.
 """
@@ -58,7 +58,7 @@ _WAY_OUT = "Start the server that wrote the file, or a newer one."
 
 
 class Dispatch(Protocol):
-    """What is needed of the dispatcher."""
+    """The part of the dispatcher that a replay needs."""
 
     table: Table
 
@@ -68,15 +68,15 @@ class Dispatch(Protocol):
 
 
 class TornTail(NamedTuple):
-    """What is cut off begins at `offset`; `read_until` that offset commands could be read."""
+    """The tail to cut off starts at `offset`; commands could be read up to the offset `read_until`."""
 
     offset: int
     read_until: int
 
 
 class Replay:
-    """One loading. `session` counts as the primary's; `progress` is told how many bytes of all files have
-    been read. `at_once`: nobody else runs meanwhile. `panics`: no command may fail.
+    """One load of an AOF. `session` counts as the primary's. `progress` is called with the bytes read from
+    all files so far. With `at_once`, no other task runs meanwhile. With `panics`, a failed command is fatal.
     """
 
     def __init__(
@@ -117,9 +117,9 @@ class Replay:
         self.commands = 0
 
     async def load(self, paths: Iterable[str], cut_torn_tail: bool) -> None:
-        """Loads files in order. Raises AofError. Of the last one a torn tail is cut off, if that is allowed.
+        """Loads the files in order, and cuts a torn tail off the last one if allowed. Raises AofError.
 
-        Expiry is off afterwards; whoever asked for the loading chooses it anew.
+        Expiry is off afterwards; the caller must set the policy again.
         """
         total_before = self._changes.total
         self._policy.expires = False
@@ -160,7 +160,7 @@ class Replay:
         self._log.warning(f"AOF {path} loaded anyway because aof-load-truncated is enabled")
 
     async def _load_file(self, path: str) -> TornTail | None:
-        """None when the file is whole."""
+        """Returns None if the file is intact."""
         started_s = time.monotonic()
         try:
             with open(path, "rb", buffering=0) as file:
@@ -179,17 +179,17 @@ class Replay:
     # What the files hold
 
     async def breathe(self) -> None:
-        """Lets others run when the slice is over."""
+        """Yields to other tasks when the time slice is used up."""
         if time.monotonic() > self._slice_end_s:
             obeys, self._policy.obeys = self._policy.obeys, False
             await trio.lowlevel.checkpoint()
             self._policy.obeys = obeys
-            self._policy.expires = False  # a change of role may have chosen otherwise
+            self._policy.expires = False  # a role change may have turned it on
             self._slice_end_s = time.monotonic() + SLICE_S
             self._session.call.now_ms = self._clock.now_ms
 
     async def run(self, path: str, batch: Batch, start: int, commands: list[Request]) -> None:
-        """Runs commands; `start` is the place of the first one in its batch. Raises AofError."""
+        """Runs commands; `start` is the index of the first one in its batch. Raises AofError."""
         fast, call, changes = self._fast, self._session.call, self._changes
         session = self._session
         log = changes.log
@@ -222,7 +222,7 @@ class Replay:
     def _refused(
         self, path: str, batch: Batch, index: int, command: Command | None, argv: Request, text: bytes
     ) -> None:
-        """A command was answered with an error. Raises AofError when it may not be passed over."""
+        """Handles a command's error reply. Raises AofError if the command must not be skipped."""
         must_end = self._panics or is_foreign(command, text)
         self._complaints += 1
         self._stats.unexpected_error_replies += 1
@@ -244,7 +244,7 @@ class Replay:
             self._log.warning("More such commands are not logged.")
 
     def new_rdb_loader(self) -> RdbLoader:
-        """For the beginning of a file that is RDB. What is over is loaded too, for commands that follow."""
+        """A loader for a file's RDB part. It loads expired keys too, because later commands may need them."""
         return RdbLoader(
             self._session.call.databases,
             now_ms=None,
@@ -262,7 +262,7 @@ class Replay:
 
 
 class _FileReading:
-    """One file of a loading, fed with its blocks."""
+    """Loads one file, block by block."""
 
     def __init__(self, replay: Replay, path: str) -> None:
         self._replay = replay
@@ -271,12 +271,12 @@ class _FileReading:
         self._rdb: RdbLoader | None = None
         self._fed_bytes = 0
         self._head = b""
-        self._held: list[Request] | None = None  # of a transaction that is open
-        self._held_from: tuple[Batch, int] | None = None  # where its MULTI stands
+        self._held: list[Request] | None = None  # the commands of the open transaction
+        self._held_from: tuple[Batch, int] | None = None  # batch and index of its MULTI
         self._damage: AofFormatError | None = None
 
     async def feed(self, block: bytes) -> None:
-        """The next block. Raises AofError."""
+        """Processes the next block. Raises AofError."""
         self._fed_bytes += len(block)
         if self._scanner is None and self._rdb is None:
             block = self._head + block
@@ -299,7 +299,7 @@ class _FileReading:
                 self._damage = bad
 
     async def _feed_rdb(self, rdb: RdbLoader, block: bytes) -> bytes:
-        """Returns what stands behind the RDB part."""
+        """Returns the bytes after the RDB part."""
         try:
             for _ in rdb.feed(block):
                 await self._replay.breathe()
@@ -316,7 +316,7 @@ class _FileReading:
         return AofError(f"Error reading the RDB part of the append only file {self._path}: {bad}")
 
     async def _run(self, batch: Batch) -> None:
-        """Runs what may run now: all but what stands in a transaction that is still open."""
+        """Runs the batch, but holds back the commands of a transaction that is still open."""
         commands = batch.commands
         start = 0
         for index, argv in enumerate(commands):
@@ -342,7 +342,7 @@ class _FileReading:
             await self._replay.run(self._path, batch, start, commands)
 
     async def end(self) -> TornTail | None:
-        """None when the file is whole. Raises AofError."""
+        """Returns None if the file is intact. Raises AofError."""
         if self._rdb is not None:
             try:
                 for _ in self._rdb.close():
@@ -378,10 +378,9 @@ class _FileReading:
 async def load_directory(
     directory: AofDirectory, loading: Loading, replay: Replay, *, cut_torn_tail: bool
 ) -> bool:
-    """Loads what the manifest names; False when there is no AOF at all. Whoever calls ends the loading.
+    """Loads the files in the manifest; False if there is no AOF at all. The caller must end `loading`.
 
-    Raises AofError.
-    The AOF of a Redis before 7.0 is made the base of a new one.
+    The AOF of a Redis before 7.0 becomes the base of a new one. Raises AofError.
     """
     directory.open()
     directory.upgrade()
@@ -395,7 +394,7 @@ async def load_directory(
 
 
 def load_directory_now(directory: AofDirectory, replay: Replay, *, cut_torn_tail: bool) -> None:
-    """The same of a directory that is open, without a pause, by a replay that is made `at_once`.
+    """Like `load_directory`, but never yields. The directory must be open and `replay` made with `at_once`.
 
     Raises AofError.
     """

@@ -1,9 +1,9 @@
-"""Rewriting: the data set as it is becomes a new base, and everything before it can go.
+"""Rewriting: the current data set becomes a new base, and all older files can be deleted.
 
-The increments go over to a new file, then a child is forked, which writes the data as they were at the fork;
-when it is done its file becomes the base, and what came before is history. A rewrite that fails changes
-nothing but the number of increments, so after `FAILURES_FREE` of them in a row the automatic ones wait, a
-minute first and twice as long each time, up to an hour. Who asks for one gets it at once.
+Appending switches to a new increment. Then a child is forked, which writes the data as of the fork. When it
+is done, its file becomes the base and the older files become history. A failed rewrite only adds an
+increment. So after `FAILURES_FREE` failures in a row, automatic rewrites back off: one minute at first, then
+twice as long each time, up to an hour. An explicitly requested rewrite does not wait.
 
 Source: https://redis.io/commands/bgrewriteaof/; redis.conf, auto-aof-rewrite-percentage; figures of Redis
 7.0.
@@ -37,7 +37,7 @@ class BackOff:
         self.failures = 0
 
     def holds(self) -> bool:
-        """Whether to wait still; each time that a wait is over one rewrite is let pass."""
+        """Whether rewrites must still wait. After each wait, one rewrite is allowed."""
         if self.failures < FAILURES_FREE:
             self._pause_s, self._until_s = 0, None
             return False
@@ -58,7 +58,7 @@ class BackOff:
 
 @dataclass(slots=True)
 class RewriteFigures:
-    """What INFO tells of rewrites; -1 where there was none."""
+    """Rewrite statistics for INFO; a duration is -1 if there was no such rewrite."""
 
     count: int = 0
     started_s: float | None = None

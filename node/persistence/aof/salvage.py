@@ -1,8 +1,8 @@
-"""What is left of an AOF that is damaged in the middle: what can be read behind the damage, and the cut.
+"""Salvages an AOF that is damaged in the middle: reads the commands after the damage, and cuts the file.
 
-What stands behind damage was written in the knowledge of what the damage took, so nobody can run it safely: a
-salvaged file ends where the damage begins, and the files that were to follow it are no longer named by the
-manifest. Nothing is deleted: all that is taken out of the data set stays beside it under another name.
+Commands after the damage may depend on lost ones, so they cannot be run safely. A salvaged file therefore
+ends where the damage starts, and the later files are removed from the manifest. Nothing is deleted: all that
+is removed from the data set stays in the directory under another name.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _command = re.compile(rb"\*\d{1,9}\r\n\$\d{1,10}\r\n")
 
 
 def commands_behind(path: str, offset: int) -> Iterator[Request]:
-    """The whole commands from `offset` on, over all damage that there is. Raises OSError."""
+    """Yields the intact commands from `offset` on, skipping any damage. Raises OSError."""
     with open(path, "rb") as file:
         if os.fstat(file.fileno()).st_size <= offset:
             return
@@ -37,7 +37,7 @@ def commands_behind(path: str, offset: int) -> Iterator[Request]:
 
 
 def _run_of_commands(data: mmap.mmap, offset: int) -> Generator[Request, None, int]:
-    """Returns where to look for the next one."""
+    """Yields consecutive commands; returns the offset at which to search for more."""
     scanner = Scanner(offset)
     try:
         for start in range(offset, len(data), BLOCK_BYTES):
@@ -50,20 +50,20 @@ def _run_of_commands(data: mmap.mmap, offset: int) -> Generator[Request, None, i
 
 
 def count_commands(path: str, offset: int) -> Counter[str]:
-    """How many whole commands there are from `offset` on, by name. Raises OSError."""
+    """Counts the intact commands from `offset` on, by name. Raises OSError."""
     return Counter(
         argv[0].upper().decode("ascii", "backslashreplace") for argv in commands_behind(path, offset)
     )
 
 
 def tail_name(path: str, offset: int) -> str:
-    """A free name for what stands from `offset` on."""
+    """An unused file name for the tail that starts at `offset`."""
     names = (f"{path}.cut-{offset}{suffix}" for suffix in chain([""], (f"-{n}" for n in count(2))))
     return next(name for name in names if not os.path.exists(name))
 
 
 def copy_tail(path: str, offset: int, new_path: str) -> None:
-    """Copies what stands from `offset` on into a new file. Raises OSError."""
+    """Copies the bytes from `offset` on into a new file. Raises OSError."""
     with open(path, "rb") as file, open(new_path, "xb") as copy:
         file.seek(offset)
         shutil.copyfileobj(file, copy, BLOCK_BYTES)
@@ -72,7 +72,7 @@ def copy_tail(path: str, offset: int, new_path: str) -> None:
 
 
 def cut(path: str, size_bytes: int) -> str:
-    """Makes the file its first bytes; returns the name under which the whole one is kept. Raises OSError."""
+    """Cuts the file to `size_bytes`; returns the name under which the original is kept. Raises OSError."""
     temporary = f"{path}.salvaged"
     with open(path, "rb") as whole, open(temporary, "wb") as good:
         left = size_bytes
@@ -98,7 +98,7 @@ def forget(manifest_path: str, manifest: Manifest, files: Sequence[AofFile]) -> 
     )
     directory = os.path.dirname(manifest_path)
     kept = []
-    for file in files:  # their names will be given to increments that are written from now on
+    for file in files:  # future increments will reuse their names
         path = os.path.join(directory, file.name)
         kept.append(keep_aside(path))
         os.unlink(path)

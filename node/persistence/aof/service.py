@@ -1,9 +1,9 @@
-"""The append-only file as a whole: switched on and off, rewritten, and the files that make it up.
+"""The append-only file as a whole: switching it on and off, rewriting it, and the files that make it up.
 
-What is written when, and synced when, is the writer's (`writer`). Which states there are, and what leads from
-one to the next, is a table (`states`). Here is what is done on the way.
+`writer` decides when data is written and synced. `states` has the table of states and transitions. This
+module performs the actions of those transitions.
 
-How a rewrite goes is told in `rewrites`. CONFIG SET appendonly yes begins with one: it makes the first base.
+`rewrites` describes how a rewrite works. CONFIG SET appendonly yes starts one, to create the first base.
 
 Source: redis.conf's chapter on append-only mode; https://redis.io/docs/management/persistence/.
 """
@@ -32,7 +32,7 @@ from node.persistence.child import Child, ChildError, Forks, Reporter
 CHILD_KIND = "aof"
 
 Pieces = Callable[[bool, Callable[[int], None]], Iterator[bytes]]
-"""The data set, as RDB or (False) as commands; the callable is told how many more keys are done."""
+"""Yields the data set as RDB or (False) as commands; the callback gets the number of newly written keys."""
 
 
 class AofDeps(NamedTuple):
@@ -70,10 +70,10 @@ class Aof:
         config.on_change(directives.APPENDONLY, self._switch)
 
     def _pass(self, event: Event) -> None:
-        """Enters the state that the table tells."""
+        """Moves to the next state according to the transition table."""
         self.state = NEXT[self.state][event]
 
-    # What others ask
+    # Queries
 
     @property
     def is_on(self) -> bool:
@@ -81,12 +81,12 @@ class Aof:
 
     @property
     def holds_all(self) -> bool:
-        """Whether the files would bring back what is in memory, if only this process died."""
+        """Whether the files would restore all data in memory after a crash of just this process."""
         return self.state is State.ON
 
     @property
     def syncs_always(self) -> bool:
-        """Whether they would after a power cut, too."""
+        """Whether the files would restore all data after a power failure, too."""
         return self._config[directives.APPENDFSYNC] == "always"
 
     @property
@@ -96,7 +96,7 @@ class Aof:
 
     @property
     def is_first_base_coming(self) -> bool:
-        """Whether one is under way; after a failure it is tried again later, and nobody should wait."""
+        """Whether the first base is scheduled or in progress. False after a failure: do not wait for it."""
         return self.state is State.STARTING and (self.scheduled or self._child is not None)
 
     @property
@@ -104,11 +104,11 @@ class Aof:
         return self._child is not None
 
     def is_safe(self, fed: int) -> bool:
-        """Whether what was there when `writer.fed` was read would survive a power failure now."""
+        """Whether the changes up to `fed`, an earlier `writer.fed`, would survive a power failure now."""
         return self.state is State.ON and self.writer.synced.fed >= fed
 
     def synced_offset(self) -> int | None:
-        """The replication offset up to which all is safe; None without an AOF, 0 until its first base is."""
+        """The replication offset that is synced to disk; None without an AOF, 0 until the first base."""
         if self.state is State.OFF:
             return None
         if self.state is State.STARTING:
@@ -116,7 +116,7 @@ class Aof:
         return self.writer.synced.offset
 
     def write_all(self) -> None:
-        """The files hold all that was fed. Raises AofError when there are none yet, or the disk refuses."""
+        """Writes out all that was fed. Raises AofError if there are no files yet, or the write fails."""
         if self.state is not State.ON:
             raise AofError("There is no append-only file, or not all of its first base yet")
         if self._deps.in_unit():
@@ -159,9 +159,9 @@ class Aof:
     # Rewriting
 
     def request_rewrite(self) -> bool:
-        """BGREWRITEAOF: True when it has begun, False when it will, as soon as nothing stands in its way.
+        """BGREWRITEAOF: True if the rewrite has started, False if it is scheduled to start when possible.
 
-        Raises AofError when one is under way, or it cannot begin.
+        Raises AofError if a rewrite is in progress, or cannot start.
         """
         if self._child is not None:
             raise AofError("Background append only file rewriting already in progress")
@@ -173,7 +173,7 @@ class Aof:
         return True
 
     def rewrite(self) -> None:
-        """Begins a rewrite. Raises AofError, which has been logged."""
+        """Starts a rewrite. On failure, logs the error and raises AofError."""
         try:
             self._begin_rewrite()
         except (AofError, OSError) as failed:
@@ -215,7 +215,7 @@ class Aof:
         except ChildError as failed:
             failure = str(failed)
         self._forks.release()
-        if self._child is not child:  # nobody wants it any more
+        if self._child is not child:  # the rewrite was abandoned
             failure = failure or "cancelled"
         else:
             self._child = None
@@ -239,7 +239,7 @@ class Aof:
         self._deps.settle()
 
     def _install(self, path: str, suffix: str) -> str:
-        """Makes a rewrite's file the base; returns what is wrong, "" when all is well."""
+        """Makes a rewrite's file the base; returns an error message, or "" on success."""
         first = self.state is State.STARTING
         try:
             base_bytes = os.stat(path).st_size
@@ -265,10 +265,10 @@ class Aof:
             self._log.notice(f"Removing the history file {os.path.basename(path)} in the background")
         await trio.to_thread.run_sync(_unlink_all, paths)
 
-    # Beginning and end
+    # Starting and stopping
 
     def begin(self) -> None:
-        """At start, with the data set loaded: goes on in the last increment. Without a base, writes one.
+        """At startup, after loading: continues in the last increment. Writes a base if there are no files.
 
         Raises AofError.
         """
@@ -290,7 +290,7 @@ class Aof:
         self._pass(Event.LOADED)
 
     def _detach(self) -> None:
-        """Nothing more is written; what the first base was to be followed by goes."""
+        """Stops writing, and deletes the temporary increment that was to follow the first base."""
         self.writer.detach()
         if self.state is State.STARTING:
             self.directory.drop_temporary_increment()
@@ -345,7 +345,7 @@ class Aof:
             self.rewrites.ended(self.rewrites.last_ok)
 
     def start_anew(self) -> None:
-        """Another data set took the place of ours: what the files hold is not what they are to go on from."""
+        """Starts over with a new base, because the data set was replaced and the files no longer match it."""
         if self.state is State.OFF:
             return
         self._abandon_rewrite()
@@ -354,7 +354,7 @@ class Aof:
         self.scheduled = True
 
     def close(self) -> None:
-        """At the end of the process: writes, syncs and lets go of all files."""
+        """At exit: writes, syncs and closes all files."""
         if self._child is not None:
             self._abandon_rewrite()
         self.writer.close()
@@ -368,7 +368,7 @@ def _write_in_child(
 
 
 def _unheard(_keys: int) -> None:
-    """Nobody wants to know how many keys are written."""
+    """A progress callback that does nothing."""
 
 
 def _unlink_all(paths: list[str]) -> None:

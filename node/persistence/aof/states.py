@@ -1,14 +1,14 @@
-"""The states of an append-only file, and what leads from one to the next.
+"""The states of an append-only file and their transitions.
 
 | state    | the files                        | changes go                 | a rewrite makes                 |
 |----------|----------------------------------|----------------------------|---------------------------------|
-| OFF      | those of before, if any          | nowhere                    | a base, for who asks for it     |
-| STARTING | nothing on disk holds the data   | to a file set aside, from  | the first base                  |
-|          |                                  | the first base's fork on   |                                 |
-| ON       | a base and increments hold all   | to the last increment      | a base, in place of what was    |
-|          |                                  |                            | written before its fork         |
+| OFF      | old ones, if any                 | nowhere                    | a base, on request              |
+| STARTING | nothing on disk holds the data   | to a temporary file, once  | the first base                  |
+|          |                                  | the rewrite has forked     |                                 |
+| ON       | base and increments hold it all  | to the last increment      | a base that replaces all that   |
+|          |                                  |                            | was written before its fork     |
 
-A rewrite that fails leaves the state as it is; one in STARTING is tried again.
+A failed rewrite does not change the state; in STARTING it is retried.
 """
 
 from __future__ import annotations

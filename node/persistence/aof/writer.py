@@ -1,18 +1,17 @@
-"""What is written to the append-only file when, and synced when.
+"""Decides when changes are written to the append-only file, and when they are synced.
 
-What a turn changed gathers (`feed`) and is written in one piece at the turn's end (`flush`), before its
-replies and what replicas get leave. When it is *synced*, safe from a power failure, is appendfsync's to say:
+The changes of a turn are buffered (`feed`) and written in one piece at its end (`flush`), before anything is
+sent to clients or replicas. appendfsync decides when they are *synced*, that is, safe from a power failure:
 
-- `always`: in the same turn, so nothing anybody was told can be lost; one fsync for all that the turn did. It
-  stops the reactor, as it does redis-server: 0.13 ms on the disk measured here, where a thread takes 0.21.
-  When the disk refuses the node exits: the turn's changes cannot be taken back, and nobody has been told of
-  them.
-- `everysec`: in a thread, once a second. While that is under way nothing is written, since the kernel makes a
-  write wait for it; after two seconds it is written all the same (aof_delayed_fsync).
-- `no`: when the kernel likes.
+- `always`: in the same turn, with one fsync for the whole turn, so nothing acknowledged can be lost. The
+  fsync blocks the reactor, as in redis-server: 0.13 ms on the disk measured here, against 0.21 in a thread.
+  On a disk error the node exits: the turn's changes cannot be undone, and nobody has seen them yet.
+- `everysec`: in a thread, once a second. Writes are postponed while the fsync is in progress, because the
+  kernel would block them; after two seconds they are made anyway (aof_delayed_fsync).
+- `no`: when the kernel decides.
 
-A disk that refuses (full, broken) with the latter two makes clients' writes be refused (MISCONF) until it
-takes what waits; that stays here, in order, and half a command is never left in the file.
+With the last two policies, a full or broken disk makes the node refuse clients' writes (MISCONF) until the
+pending data is written. That data stays buffered in order, and half a command is never left in the file.
 
 Source: redis.conf's chapter on append-only mode.
 """
@@ -44,7 +43,7 @@ Sink = Callable[[int, list[bytes]], None]
 
 
 class Position(NamedTuple):
-    """How far something is: commands fed since the start, and the replication offset that makes."""
+    """A position in the log: commands fed since startup, and the matching replication offset."""
 
     fed: int
     offset: int
@@ -53,8 +52,8 @@ class Position(NamedTuple):
 class WriterDeps(NamedTuple):
     """What writing needs of the rest of the node.
 
-    `sinks` and `files` are lists of `server/propagation.py`, `before_flush` is the reactor's. `offset` is
-    that of replication. `die` ends the process at once.
+    `sinks` and `files` are lists from `server/propagation.py`; `before_flush` belongs to the reactor.
+    `offset` returns the replication offset. `die` exits the process immediately.
     """
 
     sinks: list[Sink]
@@ -68,9 +67,9 @@ class WriterDeps(NamedTuple):
 
 
 class AofWriter:
-    """Writes changes to the increment it was given last, if any.
+    """Writes changes to the current increment, if there is one.
 
-    `on_synced` are called when more is safe than before, and when there is no file any more.
+    The `on_synced` callbacks run when more data has been synced, and when the AOF is switched off.
     """
 
     def __init__(
@@ -88,8 +87,8 @@ class AofWriter:
         self._selected = -1  # the database of the last command; -1: the next one is preceded by SELECT
         self._stamped_s = 0
         self._pending: list[list[bytes] | bytes] = []
-        self._taken = 0  # how often was fed before what is pending
-        self._unwritten = b""  # what the disk has refused: before all that is pending
+        self._taken = 0  # number of entries fed before the pending ones
+        self._unwritten = b""  # left from a failed write; precedes the pending entries
         self._written = Position(0, 0)
         self._synced = Position(0, 0)
         self._appender: Appender | None = None
@@ -100,7 +99,7 @@ class AofWriter:
         self._syncing = False
         self._sync_wanted = trio.Event()
         self._last_sync_s = -SYNC_PERIOD_S
-        self._wanted_fed = 0  # somebody waits for so much to be safe
+        self._wanted_fed = 0  # a caller waits for a sync up to this position
         self._postponed_since_s: float | None = None
         self.delayed_fsync = 0
         # Errors
@@ -117,14 +116,14 @@ class AofWriter:
     # Feeding
 
     def feed(self, db_index: int, argv: list[bytes]) -> None:
-        """A change, as `server/propagation.py` tells it. Nobody changes `argv` any more."""
+        """Buffers a change from `server/propagation.py`. `argv` must not be modified afterwards."""
         if db_index != self._selected and argv != MULTI:
             self._selected = db_index
             self._pending.append([b"SELECT", b"%d" % db_index])
         self._pending.append(argv)
 
     def feed_encoded(self, db_index: int, data: bytes) -> None:
-        """Changes in a row, encoded as they are to stand in the file."""
+        """Buffers consecutive changes that are already encoded for the file."""
         if db_index != self._selected:
             if data.startswith(ENCODED_MULTI):
                 self._pending.append(MULTI)
@@ -136,7 +135,7 @@ class AofWriter:
     # Writing
 
     def flush(self) -> None:
-        """Called at the end of every turn, before replies leave. What waits for a broken disk waits on."""
+        """Called at the end of every turn, before replies are sent. Does not retry after a write error."""
         if not self._pending:
             return
         if self.error and self._deps.is_replica():
@@ -145,7 +144,7 @@ class AofWriter:
             self._write()
 
     def _mind_the_primary(self) -> None:
-        """A replica cannot refuse what its primary has written, and cannot keep it either."""
+        """Exits or warns: a replica can neither refuse its primary's writes nor persist them."""
         if not self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]:
             self._deps.die(
                 f"Replica was unable to write command to disk: {self.error}. Exiting, since "
@@ -157,7 +156,7 @@ class AofWriter:
             self._log.warning("Replica is applying a command even though it is unable to write to disk.")
 
     def _encode_pending(self) -> bytes:
-        """What is to be written, all of it."""
+        """Takes all unwritten data and returns it encoded."""
         pending = self._pending
         self._taken += len(pending)
         stamp = self._stamp() if self._stamps and pending else b""
@@ -166,7 +165,7 @@ class AofWriter:
         return data
 
     def _stamp(self) -> bytes:
-        """An annotation with the time of what follows, once a second."""
+        """A timestamp annotation for the commands that follow; at most one a second."""
         now_s = self._clock.now_ms // 1000
         if now_s <= self._stamped_s:
             return b""
@@ -174,7 +173,7 @@ class AofWriter:
         return b"#TS:%d\r\n" % now_s
 
     def _write(self, *, force: bool = False) -> None:
-        """Writes what is pending, unless it is better to wait; `force` never waits."""
+        """Writes the pending data, unless an fsync postpones it; `force` never postpones."""
         if self._syncing and self._fsync == "everysec" and not force and self._postpone():
             return
         self._postponed_since_s = None
@@ -196,7 +195,7 @@ class AofWriter:
         self._sync_if_due()
 
     def write_out(self) -> str:
-        """Writes all that waits, also while a sync is under way; returns why some of it still does, or ""."""
+        """Writes all pending data, even during a sync; returns the error if some remains, else ""."""
         if self.has_unwritten:
             self._write(force=True)
         return self._write_error if self.has_unwritten else ""
@@ -237,7 +236,7 @@ class AofWriter:
 
     @property
     def error(self) -> str:
-        """What is wrong with the disk, "" while nothing is."""
+        """The current disk error, or ""."""
         return self._write_error or self._sync_error
 
     # Syncing
@@ -251,7 +250,7 @@ class AofWriter:
             self._sync_soon()
 
     def _is_spared(self) -> bool:
-        """no-appendfsync-on-rewrite: the disk is left to a child that writes."""
+        """Whether no-appendfsync-on-rewrite suspends syncs because a child process is running."""
         return self._config[directives.NO_APPENDFSYNC_ON_REWRITE] and bool(self._forks.kind)
 
     def _sync_now(self) -> None:
@@ -269,7 +268,7 @@ class AofWriter:
         self._synced_up_to(self._written)
 
     def _sync_soon(self) -> None:
-        """Has the thread sync what is written; nothing new is begun while it does."""
+        """Asks the thread to sync the written data, unless a sync is already in progress."""
         if not self._syncing:
             self._syncing = True
             self._last_sync_s = time.monotonic()
@@ -317,7 +316,7 @@ class AofWriter:
             self._sync_soon()
 
     def due_in_s(self) -> float:
-        """When `tick` has something to do next."""
+        """Seconds until `tick` next has work to do."""
         if self._retired:
             return 0
         if self._appender is not None:
@@ -327,18 +326,18 @@ class AofWriter:
                 return self._last_sync_s + SYNC_PERIOD_S - time.monotonic()
         return math.inf
 
-    # What others ask
+    # Queries
 
     @property
     def fed(self) -> int:
-        """How many commands have been fed: where the log stands, for `Aof.is_safe` to be asked about."""
+        """The number of commands fed so far: the log position to pass to `Aof.is_safe` later."""
         return self._taken + len(self._pending)
 
     @property
     def synced(self) -> Position:
-        """Up to where all is safe from a power failure."""
+        """The position up to which all changes would survive a power failure."""
         if self._synced.fed == self.fed:
-            return Position(self.fed, self._deps.offset())  # what followed changed nothing
+            return Position(self.fed, self._deps.offset())  # the stream since then changed no data
         return self._synced
 
     @property
@@ -352,7 +351,7 @@ class AofWriter:
 
     @property
     def buffer_bytes(self) -> int:
-        """How much waits to be written."""
+        """The number of bytes waiting to be written."""
         if not self._pending:
             return len(self._unwritten)
         sizes = (len(fed) if isinstance(fed, bytes) else sum(map(len, fed)) for fed in self._pending)
@@ -364,9 +363,7 @@ class AofWriter:
         return self._syncing
 
     def hurry(self) -> None:
-        """Somebody waits for what was fed to be safe: it is synced as soon as can be, whatever appendfsync
-        says.
-        """
+        """Syncs all fed changes as soon as possible, regardless of appendfsync: a caller is waiting."""
         if self._appender is None or self._synced.fed >= self.fed or self._fsync == "always":
             return
         self._wanted_fed = self.fed
@@ -376,7 +373,7 @@ class AofWriter:
     # Files
 
     def attach(self, appender: Appender) -> None:
-        """Takes changes from now on, for this file; all that was before is in others, and safe."""
+        """Starts writing changes to this file; all earlier changes are safe in other files."""
         deps = self._deps
         self._appender = appender
         self.begin_file()
@@ -387,7 +384,7 @@ class AofWriter:
             deps.before_flush.append(self.flush)
 
     def detach(self) -> None:
-        """Nothing more is taken; what is pending is dropped."""
+        """Stops accepting changes and drops the pending ones."""
         deps = self._deps
         if self.feed in deps.sinks:
             deps.sinks.remove(self.feed)
@@ -404,7 +401,7 @@ class AofWriter:
             self._sync_soon()
 
     def go_on_in(self, appender: Appender) -> None:
-        """All that is fed from now on is for this file."""
+        """Switches to this file for everything fed from now on."""
         if self._appender is not None:
             self._retired.append(self._appender)
         self._appender = appender
@@ -412,12 +409,12 @@ class AofWriter:
         self._sync_soon()
 
     def begin_file(self) -> None:
-        """Each file tells its database, and its time, anew."""
+        """Makes the next write repeat SELECT and the timestamp, since each file needs its own."""
         self._selected = -1
         self._stamped_s = 0
 
     def close(self) -> None:
-        """Writes, syncs and lets go of all files."""
+        """Writes, syncs and closes all files."""
         if self._appender is None:
             return
         self.write_out()
@@ -431,7 +428,7 @@ class AofWriter:
 
 
 def _sync_all(before: Callable[[], None], current: Appender | None, retired: list[Appender]) -> None:
-    """Syncs all, and closes those that nobody writes to any more. Raises OSError."""
+    """Syncs all the files and closes the retired ones. Raises OSError."""
     before()
     try:
         for appender in retired:
