@@ -1,6 +1,6 @@
-"""Who waits for replicas to have acknowledged an offset: WAIT, and whatever holds something back until then.
+"""Waits for replicas to acknowledge an offset: for WAIT, and for anything else that is held until then.
 
-Replicas that keep an append-only file also tell the offset that is safe on their disk, for WAITAOF.
+Replicas with an append-only file also report the offset that is synced to their disk, for WAITAOF.
 
 Source: https://redis.io/commands/wait/, https://redis.io/commands/waitaof/
 """
@@ -13,7 +13,7 @@ from node.replication.replicas import Replicas, State
 
 
 class Waiter:
-    """One wait; `cancel()` forgets it."""
+    """One pending wait; `cancel()` drops its callback."""
 
     __slots__ = ("callback", "count", "offset")
 
@@ -27,13 +27,13 @@ class Waiter:
 
 
 class Acks:
-    """Counts acknowledgements and calls those back who waited for them."""
+    """Counts acknowledgements and calls back the waiters."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
         self._waiters: list[Waiter] = []
-        self.wanted = False  # replicas are to be asked for an acknowledgement at the end of this turn
-        self.wanted_synced = False  # and to sync before, if they can
+        self.wanted = False  # ask the replicas for an acknowledgement at the end of this turn
+        self.wanted_synced = False  # ask them to fsync first, if they can
         self.on_ack: list[Callable[[], None]] = []
 
     def count(self, offset: int) -> int:
@@ -45,9 +45,9 @@ class Acks:
         return sum(r.state is State.ONLINE and r.synced_offset >= offset for r in self._replicas)
 
     def wait(self, offset: int, count: int, callback: Callable[[int], None]) -> Waiter:
-        """Calls back once, with their number, when `count` replicas have acknowledged `offset`.
+        """Calls `callback` once, with the number of replicas, when `count` have acknowledged `offset`.
 
-        Replicas are asked at once for how far they are.
+        The replicas are asked for their offsets at once.
         """
         waiter = Waiter(offset, count, callback)
         self._waiters.append(waiter)
@@ -55,7 +55,7 @@ class Acks:
         return waiter
 
     def arrived(self) -> None:
-        """An acknowledgement has come in: answers whom it satisfies."""
+        """Handles an acknowledgement: calls back the waiters that it satisfies."""
         for look in tuple(self.on_ack):
             look()
         if not self._waiters:

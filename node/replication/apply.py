@@ -1,20 +1,19 @@
-"""The primary's stream → changes here, in bounded slices, with exact offsets.
+"""Applies the primary's stream, in bounded slices and with exact offsets.
 
-The stream is commands in canonical RESP (arrays of bulk strings), so the bytes a command took are known from
-the command. After each slice exactly the bytes of what has been applied are passed on to our own replicas and
-counted; what is still to be applied is in neither. Where the parser stands at a command's boundary the two
-ways of counting must meet; a primary for which they do not is not one whose offsets can be trusted. A
-transaction is applied, and counts, when its EXEC has come: who loses the link in the midst of one goes on
-from before it.
+The stream consists of commands in canonical RESP (arrays of bulk strings), so a command's length in bytes can
+be computed from the command. After each slice, exactly the applied bytes are counted and relayed to our own
+replicas. Whenever the parser is at a command boundary, the computed and the received byte counts must match;
+otherwise the primary's offsets cannot be trusted. A transaction is applied and counted only when its EXEC
+arrives, so a replica that loses the link inside a transaction resumes from before it.
 
-The compiled data plane applies ordinary commands straight from what was received. The first that is not its
-own goes through the parser, with all that came behind it.
+The compiled data plane applies ordinary commands straight from the received bytes. The first command that it
+does not handle goes through the parser, with everything received after it.
 
-A command that is refused here ends it (`node.replication.refusals`): neither that one counts nor what came
-behind it, nor any command of a transaction that it is part of.
+A refused command ends the stream (`node.replication.refusals`). Neither that command, nor later ones, nor the
+rest of its transaction count towards the offset.
 
-While the stream runs, keys whose time is over are as if it were not (`Policy.obeys`): the primary decides,
-and its commands presume what it had.
+The stream's commands see expired keys as alive (`Policy.obeys`): the primary decides when keys expire, and
+its commands rely on the keys it had.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ _REQUESTS_BETWEEN_LOOKS = 16
 _LONG_BYTES = 64 * 1024
 
 Prepare = Callable[[Session, Request], Awaitable[None]]
-"""Does ahead of a long request what can be done ahead, in slices: makes the value of a big RESTORE."""
+"""Does part of a long request's work in advance, in slices: builds the value of a big RESTORE."""
 
 
 async def prepare_nothing(_session: Session, _request: Request) -> None:
@@ -47,8 +46,8 @@ async def prepare_nothing(_session: Session, _request: Request) -> None:
 
 
 class Dispatch(Protocol):
-    """What is needed of the dispatcher: `obey` for what is compiled, `run` for what else may run, and
-    `execute` for the full path.
+    """The part of the dispatcher that is needed here: `obey` for compiled commands, `run` for other commands
+    that can skip the gates, and `execute` for the full path.
     """
 
     table: Table
@@ -59,7 +58,7 @@ class Dispatch(Protocol):
 
 
 class Applier:
-    """Applies what one connection brings. `session` stands for the primary among the clients."""
+    """Applies the stream of one connection. `session` represents the primary among the clients."""
 
     def __init__(
         self,
@@ -83,9 +82,9 @@ class Applier:
         self._fast = dispatch.table.fast_all
         self._parser = RequestParser()
         self._raw = bytearray()  # received and not yet applied
-        self._unread = b""  # received behind that, and not seen by the parser
+        self._unread = b""  # received after `_raw`, and not seen by the parser
         self._outside = 0
-        self._held = 0  # how much of it are queued commands of an open transaction
+        self._held = 0  # bytes of `_raw` that are queued commands of an open transaction
         self._failed: StreamError | None = None
         self.ended = False  # nothing more is applied: the node has stopped following
 
@@ -95,7 +94,7 @@ class Applier:
         return self._stream.offset + len(self._raw) + len(self._unread)
 
     async def feed(self, data: bytes) -> None:
-        """Applies all commands that are complete with `data`. Raises StreamError."""
+        """Applies all commands that `data` completes. Raises StreamError."""
         if not self._raw:
             data = await self._apply_compiled(self._skip_newlines(self._unread + data))
         self._raw += data
@@ -124,16 +123,14 @@ class Applier:
             raise StreamError("its commands are not in canonical form")
 
     def _skip_newlines(self, data: bytes) -> bytes:
-        """Bare line ends between commands are counted and mean nothing: some primaries ping with them."""
+        """Counts and skips bare newlines between commands: some primaries send them as pings."""
         rest = data.lstrip(b"\n") if not self._parser.is_waiting else data
         if len(rest) != len(data):
             self._stream.relay(data[: len(data) - len(rest)])
         return rest
 
     async def _apply_compiled(self, data: bytes) -> bytes:
-        """Has the compiled data plane apply what it can from the beginning of `data` on; returns what is
-        left, which is the parser's.
-        """
+        """Lets the compiled data plane apply a prefix of `data`; returns the rest, for the parser."""
         self._unread = data
         while not self.ended:
             end_s = time.monotonic() + SLICE_S
@@ -155,14 +152,14 @@ class Applier:
         return rest
 
     def _is_much(self) -> bool:
-        """Whether a long request may be among what has come."""
+        """Whether the received bytes may include a long request."""
         return len(self._raw) > _LONG_BYTES
 
     def _apply_slice(self, requests: list[Request], start: int, stop: int) -> int:
-        """Applies requests from `start` on, up to before `stop`, for about SLICE_S; returns how many.
+        """Applies `requests[start:stop]` for about SLICE_S; returns how many were applied.
 
-        `_outside` is then the end of the last one that stood, or ended, outside of a transaction. `_failed`
-        is set when the next cannot be applied.
+        Afterwards `_outside` is the index after the last request that left no transaction open. `_failed` is
+        set if the next request cannot be applied.
         """
         end_s = time.monotonic() + SLICE_S
         session = self._session
@@ -182,8 +179,8 @@ class Applier:
             self._policy.obeys = False
 
     def _apply(self, argv: Request) -> bytes | None:
-        """No gate has a say about the primary's commands, so those of one key, which are nearly all, do not
-        take the path that asks them, which inside of a transaction queues them.
+        """Gates do not apply to the primary's commands, so single-key commands (nearly all) skip the full
+        path. Inside a transaction they still take it, because that path queues them.
         """
         command = self._fast.get(argv[0])
         session = self._session
@@ -206,7 +203,7 @@ class Applier:
         del raw[:size]
 
     def _is_end(self, request: Request, reply: bytes) -> bool:
-        """Whether the error `reply` means that `request` cannot be applied, nor anything behind it."""
+        """Whether the error `reply` means that neither `request` nor anything after it can be applied."""
         command = self._session.last_command
         try:
             self._refusals.judge(command, request[0], reply[1:-2])

@@ -1,6 +1,6 @@
 """The backlog: the last bytes of the replication stream, for replicas that come back after a short absence.
 
-A ring of at most `size_bytes`. It takes memory as it fills, and then overwrites its oldest bytes. Offsets
+A ring buffer of at most `size_bytes`. It grows as it fills, and then overwrites its oldest bytes. Offsets
 count the bytes of the stream from 1, so the byte after offset n is at n + 1.
 
 Source: https://redis.io/docs/management/replication/, "How Redis replication works".
@@ -10,12 +10,12 @@ from __future__ import annotations
 
 
 class Backlog:
-    """Holds the bytes from offset `first` to offset `last` (`last` is `first - 1` when it holds none)."""
+    """Holds the bytes from offset `first` to offset `last` (`last` is `first - 1` when it is empty)."""
 
     __slots__ = ("_at", "_ring", "last", "size_bytes")
 
     def __init__(self, size_bytes: int, offset: int) -> None:
-        """`offset` is the stream's: the first byte to come has the next one."""
+        """`offset` is the stream's current offset; the first byte appended is at `offset + 1`."""
         self.size_bytes = size_bytes
         self.last = offset
         self._ring = bytearray()
@@ -50,7 +50,7 @@ class Backlog:
             self._at = end % size
 
     def since(self, offset: int) -> bytes | None:
-        """The bytes from `offset` on (none when it is the next one to come); None when they are not held."""
+        """The bytes from `offset` on (empty if `offset` is `last + 1`); None if they are not held."""
         if not self.first <= offset <= self.last + 1:
             return None
         start = offset - self.first

@@ -1,20 +1,20 @@
-"""A declared mode in which the reply to a write means that replicas have it: min-replicas-to-acknowledge.
+"""min-replicas-to-acknowledge: an opt-in mode in which the reply to a write means that replicas have it.
 
-While the mode is on, every write goes the dispatcher's full path (`Guard.CONFIRMED`), whose last gate marks
-its reply. At the end of the turn the client's output is not sent but held, from the first mark on, until so
-many replicas have acknowledged all that was written up to then. Requests go on being served meanwhile. A
-write that changed nothing waits too: it tells of what others wrote, and a DEL that is sent again after an
-error must not be answered with 0 while the first one can still be lost.
+While the mode is on, every write takes the dispatcher's full path (`Guard.CONFIRMED`), whose last gate marks
+its reply. At the end of the turn, the client's output is held from the first mark on, until enough replicas
+have acknowledged everything written so far. Requests are still served meanwhile. A write that changed nothing
+waits too, because its reply reveals other writes: a DEL that is retried after an error must not return 0
+while the first DEL can still be lost.
 
-What is held stands in one queue, in the order of offsets and times, so an acknowledgement looks at its
-head alone. When the time of the head is over, the replicas are *behind* until they have acknowledged that
-offset. With too few others min-replicas-policy decides: `refuse` answers each held write with an error, and
-further ones before they are made; `degrade` lets all replies go at once, and says so.
+Held replies wait in one queue, ordered by offset and time, so an acknowledgement only checks the head. When
+the head times out, the replicas are *behind* until they have acknowledged that offset. If too few others
+remain, min-replicas-policy decides. `refuse` answers each held write with an error, and rejects further
+writes before they run. `degrade` sends all replies at once, and logs a warning.
 
-An acknowledgement confirms a write only while this node leads: once it is a replica, or a majority of the
-cluster may have replaced it, what it holds is answered with the error, whatever the policy.
+An acknowledgement confirms a write only while this node leads. Once it is a replica, or a majority of the
+cluster may have replaced it, all held writes get the error, whatever the policy.
 
-docs/durability.md says what is promised, and why elections keep it.
+docs/durability.md describes the guarantee, and why elections preserve it.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ from node.session.held import HeldReplies
 from node.session.session import ReplyMode, Session
 
 LATE_MS = 20
-"""A time-out noticed later than this was not a replica's fault: we were held up, and what they sent waits."""
+"""A time-out noticed later than this is not a replica's fault: we stalled, and its ACK may be unread."""
 
 
 class Confirmation:
-    """One per node. `makes_stream` tells whether it is a primary; `look_again` is called when replicas
-    turn out to be behind, and calls `update`.
+    """One per node. `makes_stream` returns whether the node is a primary. `look_again` is called when
+    replicas turn out to be behind, and must call `update`.
     """
 
     def __init__(
@@ -71,10 +71,10 @@ class Confirmation:
         self._look_again = look_again
         self._held: deque[HeldReplies] = deque()
         self._timer: Timer | None = None
-        self._spared: HeldReplies | None = None  # that had its time, and gets a moment more
+        self._spared: HeldReplies | None = None  # timed out, but was given a short extension
         self._not_before_ms = 0
         self._leads = True
-        self._missed_offset = 0  # the last that was not acknowledged in time
+        self._missed_offset = 0  # the last offset that was not acknowledged in time
         self.is_short = False  # too few replicas confirm
         self.unconfirmed = 0  # writes whose clients were told that they may be lost
         acks.on_ack.append(self._acknowledged)
@@ -86,7 +86,7 @@ class Confirmation:
 
     @property
     def required(self) -> int:
-        """How many replicas must have now what clients are to rely on."""
+        """How many replicas are required right now: `wanted`, or 0 while degraded."""
         return 0 if self.is_short and self._may_degrade else self.wanted
 
     @property
@@ -99,13 +99,13 @@ class Confirmation:
         return self._config[directives.MIN_REPLICAS_POLICY] == "degrade"
 
     def confirming(self) -> int:
-        """How many replicas can be counted on: they follow, and have acknowledged what was last missed."""
+        """The number of usable replicas: those in sync that have acknowledged the last missed offset."""
         return sum(r.has_loaded and r.ack_offset >= self._missed_offset for r in self._replicas.online())
 
     # Replies
 
     def gate(self, session: Session, command: Command, _argv: list[bytes]) -> None:
-        """The last gate of the dispatcher: lets all pass, and marks the replies to writes."""
+        """The dispatcher's last gate: passes every command, and marks the replies to writes."""
         if Guard.CONFIRMED not in self._guards or session.from_primary:
             return
         if session.reply_mode is ReplyMode.ON and _may_write(session, command):
@@ -113,9 +113,9 @@ class Confirmation:
             session.transport.hold_next()
 
     def hold(self, replies: HeldReplies) -> None:
-        """Takes replies of the turn that ends, and settles them, at once if there is nothing to wait for."""
+        """Holds the replies of the ending turn, or settles them at once if there is nothing to wait for."""
         if not (self._makes_stream() and self._leads):
-            self._refuse([replies])  # it was so when the turn began
+            self._refuse([replies])  # we still led when the turn started
             return
         replies.offset = self._stream.data_offset
         if self._acks.count(replies.offset) >= self.required:
@@ -130,7 +130,7 @@ class Confirmation:
         return self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT]
 
     def _watch_time(self) -> None:
-        """The timer may ring too early, for one that has left meanwhile, but never too late."""
+        """The timer may fire early, for replies that have left the queue since, but never late."""
         if self._held:
             due_ms = max(self._held[0].since_ms + self._timeout_ms, self._not_before_ms)
             if self._timer is None or self._timer.at_ms > due_ms:
@@ -171,7 +171,7 @@ class Confirmation:
         self._watch_time()
 
     def _give_up(self, late: list[HeldReplies]) -> None:
-        """Answers writes that were made and are not confirmed, as the policy says."""
+        """Answers writes that were executed but not confirmed, according to the policy."""
         if not self._may_degrade:
             self._refuse(late)
             return
@@ -211,13 +211,13 @@ class Confirmation:
         self._watch_time()
 
     def role_changed(self) -> None:
-        """Another history begins, or ours goes on elsewhere: nobody will acknowledge what is held."""
+        """Refuses all held replies: after a role change, no replica will acknowledge them."""
         self._missed_offset = 0
         self._refuse_all()
 
     def lead(self, leads: bool) -> None:
-        """In a cluster: whether this node serves. While it does not, a replica may have been elected that
-        has less than the one whose acknowledgement is on its way.
+        """In a cluster: sets whether this node is serving. While it is not, a replica may have been elected
+        that has less data than the one whose acknowledgement is still in flight.
         """
         self._leads = leads
         if not leads:
@@ -227,7 +227,7 @@ class Confirmation:
         if self._held:
             late = list(self._held)
             self._held.clear()
-            self._timers.at(self._clock.now_ms, lambda: self._refuse(late))  # who calls may not settle
+            self._timers.at(self._clock.now_ms, lambda: self._refuse(late))  # the caller may not settle
 
     def _let_all_go(self) -> None:
         while self._held:
@@ -235,7 +235,7 @@ class Confirmation:
 
 
 def _may_write(session: Session, command: Command) -> bool:
-    """Of a transaction that is what it does at EXEC; a script may write unless it is run as a reading one."""
+    """Whether the command may write. A transaction writes at EXEC; a script may, unless run read-only."""
     queue = session.queue
     if queue is not None:
         return command.name == b"EXEC" and (

@@ -1,21 +1,20 @@
-"""A primary that has lost its data, and a replica that has them.
+"""Protects a replica's data from a primary that has lost its own.
 
-A primary without persistence that is restarted, by a supervisor that is quicker than the fail-over, comes
-back empty, and its replicas would copy that: everything is lost, though everything was there. So a replica
-looks at what a full synchronisation brings before it puts that in the place of its own data. It keeps its own
-when
+If a supervisor restarts a primary without persistence before the fail-over happens, the primary comes back
+empty. Its replicas would copy that, and all data would be lost although they had it. So a replica inspects
+the result of a full sync before it replaces its own data. It keeps its own data if
 
-- they come from this primary, and nobody has ordered it to follow another one since,
-- the primary tells a history that has nothing to do with ours: it has started anew, and from no file that
-says where it was (a FLUSHALL, however it reaches us, is part of one and the same history), and
-- there is next to nothing in it: less than a hundredth of the keys held here (clients may have written
-already).
+- the data came from this primary, and the replica has not been told to follow another one since,
+- the primary's history is unrelated to ours: it has restarted, and without a file that records its position
+  (a FLUSHALL, however it reaches us, is part of the same history), and
+- the snapshot is nearly empty: less than a hundredth of the keys held here (clients may already have written
+  some).
 
-Then the replica goes on serving what it has, says so in the log, and asks again now and then. In a cluster it
-stands for election, as CLUSTER FAILOVER FORCE would have it; the primary becomes its replica and gets the
-data back; until that has happened, or its replicas have shown that they hold no more, it does not serve
-either (`gossip.data_loss`). What the directive replica-refuse-empty-primary says decides: yes, no, or auto,
-which is yes in a cluster.
+The replica then keeps serving its data, logs the fact, and retries periodically. In a cluster it stands for
+election, as with CLUSTER FAILOVER FORCE; the primary becomes its replica and gets the data back. The primary
+does not serve until that has happened, or its replicas have shown that they have no more data than it has
+(`gossip.data_loss`). The directive replica-refuse-empty-primary controls this: yes, no, or auto, which means
+yes in a cluster.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _FEWER_BY = 100
 
 
 class PrimaryLostData(Exception):  # noqa: N818  a condition of the other side, not a mistake
-    """The primary has lost its data. The text begins behind its address."""
+    """The primary has lost its data. The message is worded to follow the primary's address."""
 
     def __init__(self, keys: int, held: int) -> None:
         super().__init__(
@@ -41,20 +40,20 @@ class PrimaryLostData(Exception):  # noqa: N818  a condition of the other side, 
 
 
 def is_data_loss(keys: int, held: int) -> bool:
-    """Whether a data set of so many keys is next to nothing beside what is held here."""
+    """Whether a data set of `keys` keys is nearly empty compared with the `held` keys here."""
     return keys * _FEWER_BY < held
 
 
 def refuses_data_loss(config: Config) -> bool:
-    """What the directive says."""
+    """Whether replica-refuse-empty-primary is in effect."""
     chosen = config[REPLICA_REFUSE_EMPTY_PRIMARY]
     return chosen == "yes" or (chosen == "auto" and config[CLUSTER_ENABLED])
 
 
 def has_lost_data(config: Config, databases: Sequence[Database], position: StreamPosition | None) -> bool:
-    """Whether a node that has just loaded what its files hold is one whose replicas would refuse it.
+    """Whether replicas would refuse this node, which has just loaded its files.
 
-    `position` is where its replication stream goes on, None when it begins anew.
+    `position` is where its replication stream continues, or None if it starts a new history.
     """
     return (
         position is None and not any(database.count for database in databases) and refuses_data_loss(config)

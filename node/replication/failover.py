@@ -1,17 +1,17 @@
-"""FAILOVER: a primary changes places with one of its replicas, and nothing is lost.
+"""FAILOVER: a primary swaps roles with one of its replicas, without losing data.
 
     NONE ──FAILOVER──▶ WAITING ──a replica has all──▶ ASKING ──it accepts──▶ NONE, as its replica
                           │ time-out, ABORT              │ it refuses, ABORT
                           ▼                              ▼
                        NONE, as before                NONE, primary again
 
-WAITING: clients' writes are held back, and nothing of our own moves the offset, so it stands still; the
-replicas are asked once for how far they are. The first whose acknowledgement equals our offset, or the one
-that was named, is the target. ASKING: we follow it, and our `PSYNC … FAILOVER` tells it to become a primary;
-it agrees only if its history has our name. A target that cannot be reached is tried again until ABORT. With
-FORCE the named one is asked when the time is over, though it may lack something.
+WAITING: clients' writes are paused and the node sends nothing of its own, so the offset stands still. The
+replicas are asked once for their offsets. The target is the named replica, or else the first that
+acknowledges our offset. ASKING: we follow the target, and our `PSYNC … FAILOVER` tells it to become a
+primary; it agrees only if its replication id is ours. An unreachable target is retried until ABORT. With
+FORCE, the named replica is asked when the time-out expires, although it may lack some writes.
 
-Writes are held back from the beginning to the end, and then run, or are told that this is a replica now.
+Writes are paused from start to end. Afterwards they run, or are refused because this node is now a replica.
 
 Source: https://redis.io/commands/failover/; texts of errors and log lines are Redis 7.2's.
 """
@@ -37,7 +37,7 @@ _REASON = "failover command"
 
 
 class FailoverState(Enum):
-    """The value is the word of INFO replication."""
+    """The value is shown in INFO replication."""
 
     NONE = "no-failover"
     WAITING = "waiting-for-sync"
@@ -63,7 +63,7 @@ class Roles(Protocol):
 
 
 class Failover:
-    """One per node; at most one fail-over is on."""
+    """One per node; at most one fail-over is in progress."""
 
     def __init__(
         self,
@@ -95,13 +95,13 @@ class Failover:
 
     @property
     def asks(self) -> bool:
-        """Whether PSYNC is to tell the other side to become a primary."""
+        """Whether PSYNC must tell the other side to become a primary."""
         return self.state is FailoverState.ASKING
 
-    # Orders
+    # Commands
 
     def start(self, options: FailoverOptions) -> None:
-        """Returns when writes are held back; the rest follows by itself. Raises CommandError."""
+        """Pauses writes and returns; the fail-over continues in the background. Raises CommandError."""
         if self.active:
             raise CommandError(b"ERR FAILOVER already in progress.")
         if not self._roles.is_primary:
@@ -121,7 +121,7 @@ class Failover:
         self._log.notice(f"FAILOVER requested to {self._named()}.")
         self._clients.pause(_REASON, INT64_MAX, all_commands=False)
         self._hold()
-        self._timers.at(self._clock.now_ms, self._begin)  # behind what a transaction still changes
+        self._timers.at(self._clock.now_ms, self._begin)  # after the current transaction's last write
 
     def _check_target(self, target: tuple[str, int] | None) -> None:
         if target is None:
@@ -142,7 +142,7 @@ class Failover:
         self._primary.offset_held_until_ms = INT64_MAX
         self._roles.choose_expiry()
 
-    # What happens
+    # Events
 
     def _begin(self) -> None:
         self._look()
@@ -164,7 +164,7 @@ class Failover:
         self._give_up("Failover target rejected psync request")
 
     def _look(self) -> None:
-        """Whether a replica has everything; nothing happens unless that is waited for."""
+        """In WAITING: proceeds with the fail-over if a target has caught up."""
         if self.state is not FailoverState.WAITING:
             return
         self._primary.flush()

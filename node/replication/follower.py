@@ -1,21 +1,20 @@
-"""The side of a node that follows a primary: keeps a link to it, and the data as the primary has them.
+"""The replica side of a node: keeps a link to the primary, and the data in sync with it.
 
-One task. It connects, introduces itself, asks to go on from where it is, loads a snapshot when that cannot be
-(by the ways of `node.replication.full_sync`), and applies the stream until the link breaks; then
-it begins anew, at once after a link that held, with growing pauses (`node.replication.pauses`) after a
-failure. A second task acknowledges the offset every second, and at once when the primary asks.
+One task connects, does the handshake and asks for a partial resync. If that is not possible, it loads a
+snapshot (`node.replication.full_sync`). Then it applies the stream until the link breaks, and starts over: at
+once after a stable link, with growing pauses (`node.replication.pauses`) after a failure. A second task
+acknowledges the offset every second, and at once when the primary asks.
 
     CONNECT → CONNECTING → HANDSHAKE → (SYNC →) CONNECTED → CONNECT …
 
 A stream that cannot be followed (`node.replication.refusals`) ends the link, and the replica is *stuck*: its
-primary has writes that cannot be made here. To ask for them again would bring the same bytes, so the next
-link begins with a snapshot, which holds what they did. While it is stuck a replica takes nobody's place by
-itself.
+primary has writes that cannot be applied here. A partial resync would bring the same bytes again, so the next
+link starts with a snapshot, which contains their effect. A stuck replica never fails over automatically.
 
-A node of a cluster does not connect before it is certain that it is a replica, and no copy of one (`hold`).
+A cluster node does not connect until it is certain that it is a replica, and not a clone of one (`hold`).
 
-Whoever gives the order to follow someone else, or nobody, is obeyed at once: not one more command of the old
-primary is applied, though it may have been received.
+An order to follow another primary, or none, takes effect at once: no further command of the old primary is
+applied, even if it has already been received.
 
 Source: https://redis.io/docs/management/replication/; the log lines are Redis 7.2's.
 """
@@ -64,12 +63,12 @@ from node.resp.stream import (
 from node.session.session import Session, Transport
 
 CONNECT_TIMEOUT_S = 5.0
-MAY_NOT_ACK_S = 0.1  # until we look again whether we may
-HELD_S = 1.0  # a link that lasted so long was a good one
+MAY_NOT_ACK_S = 0.1  # delay before `may_acknowledge` is checked again
+HELD_S = 1.0  # a link that lasted this long counts as stable
 
 
 class LinkState(Enum):
-    """The value is the word of ROLE."""
+    """The value is shown by ROLE."""
 
     NONE = "none"
     CONNECT = "connect"
@@ -80,7 +79,7 @@ class LinkState(Enum):
 
 
 class Handover(Protocol):
-    """A fail-over that may be on: who is asked to be our primary is to become one."""
+    """A FAILOVER that may be in progress: the node that we follow is asked to become a primary."""
 
     @property
     def asks(self) -> bool: ...
@@ -95,21 +94,21 @@ class FollowerDeps:
     dispatch: Callable[[], Dispatch]
     prepare: Prepare
     accesses: Accesses
-    take_functions: Callable[[list[bytes]], None]  # those of a snapshot are all there are
-    replace_primary: Callable[[], None]  # it has lost its data, and we have them
-    may_reach: Callable[[str, int], bool]  # host and port; no while a fault on purpose keeps us from it
-    tls: Callable[[], TlsClient | None]  # how the next connection is made
-    synced_offset: Callable[[], int | None]  # how much of the stream is in our append-only file, on disk
+    take_functions: Callable[[list[bytes]], None]  # replaces all libraries with a snapshot's
+    replace_primary: Callable[[], None]  # called when the primary has lost data that we still have
+    may_reach: Callable[[str, int], bool]  # takes host and port; False while an injected fault blocks them
+    tls: Callable[[], TlsClient | None]  # the TLS settings for the next connection
+    synced_offset: Callable[[], int | None]  # the stream offset that our append-only file has on disk
     hurry_sync: Callable[[], None]
-    may_acknowledge: Callable[[], bool]  # not while the primary may be replaced by who has less than we
+    may_acknowledge: Callable[[], bool]  # False while a replica with less data may replace the primary
     node_id: Callable[[], bytes]  # in the cluster, empty without one
     die: Callable[[str], None]  # ends the process at once
 
 
 class Follower:
-    """`primary` is whom to follow, None for nobody. `on_link` is called when `is_up` changes; `on_replaced`
-    when a snapshot has taken the place of the data; `on_new_history` when our own replicas must ask again,
-    since what they follow has a new name.
+    """`primary` is the address to follow, or None. `on_link` is called when `is_up` changes, and
+    `on_replaced` when a snapshot has replaced the data. `on_new_history` is called when the replication id
+    changes, so that our own replicas must sync again.
     """
 
     def __init__(
@@ -148,21 +147,21 @@ class Follower:
         self._end_session = end_session
         self._flush = flush
         self._settle = settle
-        self._scope: trio.CancelScope | None = None  # the work for the present primary
-        self._attempt: trio.CancelScope | None = None  # the present connection
+        self._scope: trio.CancelScope | None = None  # covers all work for the current primary
+        self._attempt: trio.CancelScope | None = None  # covers the current connection
         self._ordered = trio.Event()
         self._hurry = trio.Event()
         self._ack_now = trio.Event()
         self._released = trio.Event()
         self._released.set()
-        self._db_index = 0  # selected by the stream, when no link is there
-        self._first_db_index = 0  # by that of the next primary
-        self._session: Session | None = None  # that stands for the primary
-        self._data_ms: int | None = None  # when the data were those of our primary
+        self._db_index = 0  # the stream's selected database while there is no link
+        self._first_db_index = 0  # the database in which the next primary's stream starts
+        self._session: Session | None = None  # represents the primary
+        self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = Refusals(config, log, stats, deps.die)
-        self.gave_up_data = False  # to make room for a snapshot that has not come
-        self.stuck = ""  # why writes are missing here, until a snapshot has brought them
-        self._data_of: tuple[str, int] | None = None  # whom the present order has got data from
+        self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
+        self.stuck = ""  # why writes are missing here; cleared by the next full sync
+        self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
         self._connected_at_s: float | None = None
         self.primary: tuple[str, int] | None = None
         self.state = LinkState.NONE
@@ -175,7 +174,7 @@ class Follower:
         self._on_link = on_link
         self._on_replaced = on_replaced
         self._on_new_history = on_new_history
-        self._asked = False  # the primary waits for what we have on disk
+        self._asked = False  # the primary is waiting for our synced offset
         config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
     # Orders
@@ -186,14 +185,13 @@ class Follower:
 
     @property
     def was_up(self) -> bool:
-        """Whether the present order has led to a link."""
+        """Whether the link has been up since the last `follow`."""
         return self._data_of is not None and self._data_of == self.primary
 
     def follow(self, primary: tuple[str, int] | None, data_age_ms: int | None = None) -> None:
-        """Takes effect at once; the link follows as soon as the task runs.
+        """Sets the primary. Takes effect at once; the link is made as soon as the task runs.
 
-        `data_age_ms` says how long ago the data here were all that the new primary had, None if they are not
-        its at all.
+        `data_age_ms` is how long ago our data last matched the new primary's, or None if it is unrelated.
         """
         if self.applier is not None:
             self.applier.ended = True
@@ -212,24 +210,24 @@ class Follower:
 
     @property
     def selected_db(self) -> int:
-        """The database that the stream has selected, at the offset that is applied."""
+        """The stream's selected database at the applied offset."""
         session = self._session
         return self._db_index if session is None else session.call.db.index
 
     def begin_in(self, db_index: int) -> None:
-        """The data are those of a snapshot, behind which the primary's stream begins in that database.
+        """Sets the database in which the stream continues after the snapshot that was loaded.
 
-        It holds for the primary that is followed next.
+        It applies to the next primary that is followed.
         """
         self._first_db_index = db_index
 
     def data_age_ms(self, now_ms: int) -> int | None:
-        """How long ago the data here were the primary's; None while they never were."""
+        """How long ago our data last matched the primary's; None if it never did."""
         return None if self._data_ms is None else max(0, now_ms - self._data_ms)
 
     def acknowledge(self, *, synced: bool = False) -> None:
-        """Tells the primary our offset without waiting for the second to be over; with `synced` syncs the
-        append-only file at once, and tells it again when that is done.
+        """Sends our offset to the primary now, not at the next second. With `synced`, also syncs the
+        append-only file at once, and sends another ACK when that is done.
         """
         self._asked = True
         if synced:
@@ -237,12 +235,12 @@ class Follower:
         self._ack_now.set()
 
     def more_is_synced(self) -> None:
-        """More of our append-only file is on disk: tells a primary that has asked."""
+        """Called when more of the append-only file is synced; sends an ACK if the primary has asked."""
         if self._asked:
             self._ack_now.set()
 
     def hurry_up(self) -> None:
-        """A pause before the next connection ends now."""
+        """Ends the pause before the next connection attempt."""
         self._hurry.set()
 
     def _set_state(self, state: LinkState) -> None:
@@ -310,24 +308,24 @@ class Follower:
                 await self._hurry.wait()
 
     def _tell(self, trouble: str) -> None:
-        """Why there is no link."""
+        """Records and logs why there is no link."""
         self.trouble = trouble
         self._log.warning(trouble)
 
     def _replace_primary(self) -> None:
-        """It has lost its data, and we have them; not so one that lacks writes itself."""
+        """Takes over from a primary that has lost its data, unless this replica lacks writes itself."""
         if not self.stuck:
             self.deps.replace_primary()
         else:
             self._log.warning(f"This replica does not take its place, since it lacks writes: {self.stuck}")
 
     def _held(self) -> bool:
-        """Whether the connection that has just ended was a good one."""
+        """Whether the connection that has just ended was stable."""
         since_s = self._connected_at_s
         return since_s is not None and trio.current_time() - since_s >= HELD_S
 
     async def _try(self, host: str, port: int) -> None:
-        """One connection, to its end. Raises what ended it."""
+        """Runs one connection until it ends. Raises the error that ended it."""
         config, log = self._config, self._log
         timeout_s = float(config[directives.REPL_TIMEOUT])
         log.notice(f"Connecting to MASTER {host}:{port}")
@@ -374,7 +372,7 @@ class Follower:
         return answer
 
     def _own_port(self) -> int:
-        """Where our primary's side finds us, should it ever follow us."""
+        """The port to announce, at which the primary can reach us if it ever follows us."""
         config = self._config
         tls_port = config[directives.TLS_PORT] if config[directives.TLS_REPLICATION] else 0
         return config[directives.REPLICA_ANNOUNCE_PORT] or tls_port or config[directives.PORT]
@@ -392,7 +390,7 @@ class Follower:
     # Synchronisation
 
     async def _load(self, connection: BufferedStream, answer: FullResync) -> bytes:
-        """A full synchronisation. Returns what was received behind it."""
+        """Runs a full sync. Returns the bytes received after the snapshot."""
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
             self._databases, self._changes, self._policy, self.deps.accesses,
@@ -427,7 +425,7 @@ class Follower:
         return rest
 
     def _refuse_data_loss(self, keys_loaded: int, answer: FullResync) -> None:
-        """Raises PrimaryLostData for one that has lost what we have from it: `node.replication.data_loss`."""
+        """Raises PrimaryLostData if the primary has lost the data we hold (`node.replication.data_loss`)."""
         held = self.held_keys()
         if self._may_have_lost_data(answer) and is_data_loss(keys_loaded, held):
             raise PrimaryLostData(keys_loaded, held)
@@ -445,7 +443,7 @@ class Follower:
         return sum(database.count for database in self._databases)
 
     def _give_up_data(self, loader: SnapshotLoader) -> None:
-        """What we had makes room for what the primary has: until that is here, we have no history."""
+        """Drops our data to make room for the primary's. Until that is loaded, we have no history."""
         self._data_ms = None
         self.gave_up_data = True
         self._flush()
@@ -547,13 +545,13 @@ class Follower:
             self._released.set()
 
     def drop(self) -> None:
-        """Ends the present connection; the link is built anew."""
+        """Closes the current connection; the follower then reconnects."""
         if self._attempt is not None:
             self._attempt.cancel()
 
 
 class LinkTransport:
-    """The transport of the session that stands for the primary: replies go nowhere."""
+    """The transport of the session that represents the primary: replies are discarded."""
 
     def __init__(self, follower: Follower) -> None:
         self._follower = follower
@@ -568,10 +566,10 @@ class LinkTransport:
         """As above."""
 
     def hold_next(self) -> None:
-        """Nothing is held that is not sent."""
+        """Nothing is sent, so there is nothing to hold."""
 
     def push(self, data: bytes) -> None:
-        """Nor messages."""
+        """Push messages are discarded too."""
 
     def close(self, after_output: bool) -> None:  # noqa: ARG002  nothing is ever queued
         self._follower.drop()
@@ -580,7 +578,7 @@ class LinkTransport:
         """The stream's commands never wait."""
 
     def trust(self) -> None:
-        """It is trusted."""
+        """The primary is always trusted."""
 
     def when_sent(self, callback: Callable[[], None]) -> None:
         callback()

@@ -1,22 +1,22 @@
-"""A full synchronisation on the replica's side, up to where the new data are whole beside the old.
+"""The replica's side of a full sync, up to the point where the new data is completely loaded.
 
-Three ways, by repl-diskless-load:
+repl-diskless-load selects one of three methods:
 
-    swapdb         read as it arrives, while the old data are served: memory for both (INFO: async_loading)
-    on-empty-db    read as it arrives if there are no old data, else as `disabled`
-    disabled       to disk first; when all is there and its checksum right, the old data go, and the file is
-                   read. Clients hear LOADING meanwhile
+    swapdb         load from the socket while the old data is served: memory for both (INFO: async_loading)
+    on-empty-db    load from the socket if there is no old data, else as `disabled`
+    disabled       write to disk first; once the file is complete and its checksum right, drop the old data
+                   and load the file. Clients get LOADING meanwhile
 
-Where it is to be asked whether the primary has lost its data (`node.replication.data_loss`), the way is the
-first: the old data must not go before the answer.
+If the primary may have lost its data (`node.replication.data_loss`), `swapdb` is used: the old data must stay
+until that is known.
 
-So with each of them a link that breaks during the transfer, or a primary that sends nonsense, leaves the old
-data as they are. A primary whose stream could not be followed may have data that cannot be read here either:
-then the file is read for trial before the old data go. While a file is read, which may take long, the primary
-is sent empty lines: they tell that we are alive.
+So with every method, the old data survives a link that breaks during the transfer, or a primary that sends
+garbage. If the primary's stream could not be followed, its snapshot may be unreadable too; then the file gets
+a trial load before the old data is dropped. Loading a file may take long, so the replica sends empty lines to
+the primary meanwhile, as a keep-alive.
 
-redis-server serves the old data during `swapdb` only if they are of the same history; they are served here in
-any case, as they are during the transfer with `disabled`.
+During `swapdb`, redis-server serves the old data only if it has the same history. Here it is always served,
+as it is during the transfer with `disabled`.
 
 Source: redis.conf on repl-diskless-load; https://redis.io/docs/management/replication/.
 """
@@ -53,7 +53,7 @@ class Way(Enum):
 
 
 def way_of(config: Config, held_keys: int, *, careful: bool) -> Way:
-    """With `careful` the old data stay until the new are known."""
+    """With `careful`, the old data stays until the new data has been loaded."""
     mode = config[directives.REPL_DISKLESS_LOAD]
     if mode == "swapdb" or careful:
         return Way.BESIDE
@@ -61,8 +61,8 @@ def way_of(config: Config, held_keys: int, *, careful: bool) -> Way:
 
 
 class FullSync:
-    """One synchronisation. `give_up` is called before the old data go, and with `rehearses` not before it is
-    certain that the new can be read.
+    """One full sync. `give_up` is called to drop the old data; with `rehearses`, only after a trial load has
+    shown that the new data is readable.
     """
 
     def __init__(
@@ -90,7 +90,7 @@ class FullSync:
         self.receiver = Receiver(self._counted(read), connection, self._open, log)
 
     async def run(self, timeout_s: float) -> bytes:
-        """The loader is complete then; returns what was received behind the file.
+        """Loads the whole snapshot into the loader; returns the bytes received after it.
 
         Raises Refused, LinkError, RdbError.
         """
@@ -152,7 +152,7 @@ class FullSync:
         await self._loader.close()
 
     async def _say_alive(self) -> None:
-        with suppress(LinkError):  # the file is here: what became of the link is found afterwards
+        with suppress(LinkError):  # we have the whole file; a broken link is noticed afterwards
             while True:
                 await trio.sleep(ALIVE_PERIOD_S)
                 await self._connection.send(b"\n")

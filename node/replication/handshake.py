@@ -1,4 +1,4 @@
-"""The conversation by which a replica gets its primary's stream, up to the answer to PSYNC.
+"""The replica's handshake with its primary, up to the reply to PSYNC.
 
     PING → +PONG (or an error that asks for a password)
     AUTH [user] password → +OK
@@ -29,7 +29,7 @@ _ASKS_FOR_PASSWORD = (b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
 
 
 class Refused(Exception):  # noqa: N818  the name says what happened
-    """The primary does not want us, or is none. `soon` when it should be able to serve us in a moment."""
+    """The peer refuses us, or is not a primary. `soon` is true if it should be able to serve us shortly."""
 
     def __init__(self, reason: str, soon: bool = False) -> None:
         super().__init__(reason)
@@ -37,8 +37,8 @@ class Refused(Exception):  # noqa: N818  the name says what happened
 
 
 class Introduction(NamedTuple):
-    """What a replica says about itself; `ip` is empty for the address the primary sees, `node_id` outside of
-    clusters.
+    """What a replica announces about itself. An empty `ip` means the address that the primary sees; `node_id`
+    is empty outside a cluster.
     """
 
     user: bytes
@@ -49,7 +49,7 @@ class Introduction(NamedTuple):
 
 
 class Continue(NamedTuple):
-    """The stream goes on from where we are, under this id (empty: the old one)."""
+    """The stream continues from our offset, under this id (empty: the old one)."""
 
     replid: bytes
 
@@ -97,8 +97,8 @@ async def greet(stream: BufferedStream, introduction: Introduction, log: Log, ti
 async def ask(
     stream: BufferedStream, history: Stream | None, log: Log, timeout_s: float, *, failover: bool = False
 ) -> Continue | FullResync:
-    """PSYNC; `history` is what we have, None when that is nothing. With `failover` the other side is to
-    become a primary. Raises Refused, LinkError.
+    """Sends PSYNC. `history` is our stream, or None to ask for a full sync. With `failover`, the other side
+    is asked to become a primary. Raises Refused, LinkError.
     """
     if history is None:
         log.notice("Partial resynchronization not possible (no cached master)")
@@ -133,12 +133,12 @@ async def ask(
 
 
 async def reply_line(stream: BufferedStream, timeout_s: float) -> bytes:
-    """A line of the primary. Raises LinkError."""
+    """Reads a line from the primary. Raises LinkError."""
     with trio.move_on_after(timeout_s):
         return await stream.read_line(LINE_BYTES_MAX)
     raise TimedOut(stream.peer, f"no answer within {timeout_s:g} s")
 
 
 def shown(data: bytes) -> str:
-    """A peer's bytes in a log line: bounded, nothing that breaks the line."""
+    """Formats a peer's bytes for a log line: truncated, and without control characters."""
     return data[:128].decode("ascii", "backslashreplace").translate(_UNPRINTABLE)

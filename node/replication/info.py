@@ -81,7 +81,7 @@ def _of_replica(replication: Replication, config: Config, now_ms: int) -> Iterat
             yield "master_link_error", follower.trouble
     if follower.stuck:
         yield "master_stream_error", follower.stuck
-    # Sentinels, which know no other reason, promote nobody whose priority is 0.
+    # Priority 0 is the only way to keep sentinels from promoting this replica.
     yield "slave_priority", 0 if follower.stuck else config[directives.REPLICA_PRIORITY]
     yield "slave_read_only", int(config[directives.REPLICA_READ_ONLY])
     yield "replica_announced", int(config[directives.REPLICA_ANNOUNCED])

@@ -1,8 +1,8 @@
-"""A primary's snapshot → databases, beside those that are served.
+"""Loads a primary's snapshot into new databases, alongside the live ones.
 
-The file is read from pieces of any size into fresh databases, in slices of a few milliseconds; when it is
-whole and its checksum right, they take the place of the old ones at once. What is served until then is the
-caller's choice: the old data, which costs memory for both, or none (`empty_out`).
+The file arrives in pieces of any size and is loaded in slices of a few milliseconds. Once it is complete and
+its checksum right, the new databases replace the old ones in one step. The caller chooses what is served
+until then: the old data, which costs memory for both, or nothing (`empty_out`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SLICE_S = 0.002
 
 
 class SnapshotLoader:
-    """Fed with the file, then swapped in. RdbError from any method: the file is of no use."""
+    """Is fed the file, then swapped in. An RdbError from any method means that the file is unusable."""
 
     def __init__(
         self,
@@ -56,12 +56,12 @@ class SnapshotLoader:
 
     @property
     def rest(self) -> bytes:
-        """What was fed behind the end of the file."""
+        """The bytes that were fed after the end of the file."""
         return self._loader.rest
 
     @property
     def stream_db(self) -> int:
-        """The database that the stream behind the file begins in."""
+        """The database in which the stream continues after the file."""
         told = self._loader.aux.get(b"repl-stream-db", b"")
         return int(told) if told.isdigit() else 0
 
@@ -76,16 +76,16 @@ class SnapshotLoader:
 
     @property
     def used_memory_bytes(self) -> int:
-        """What the file says of the memory that its data took."""
+        """The memory use that the file states for its data."""
         return self._loader.used_memory_bytes
 
     async def feed(self, data: bytes) -> bool:
-        """The next bytes of the file; True when the end of the file has been read. Raises RdbError."""
+        """Loads the next bytes of the file; True once its end has been read. Raises RdbError."""
         await self._take(self._loader.feed(data))
         return self.ended
 
     async def rehearse(self, read: Callable[[], Awaitable[bytes]]) -> None:
-        """Reads a whole file and keeps nothing of it. Raises RdbError where it could not be loaded."""
+        """A trial load: reads a whole file and keeps nothing. Raises RdbError if it cannot be loaded."""
         trial = self._empty_ones()
         loader = RdbLoader(trial, now_ms=None, check=False, skip_modules=self._skip_modules)
         while piece := await read():
@@ -95,7 +95,7 @@ class SnapshotLoader:
         await self._take(loader.close())
 
     async def close(self) -> None:
-        """No more bytes come. Raises RdbError when the file is not whole."""
+        """Signals the end of the input. Raises RdbError if the file is incomplete."""
         await self._take(self._loader.close())
 
     async def _take(self, steps: Iterator[None]) -> None:
@@ -106,11 +106,11 @@ class SnapshotLoader:
                 end_s = time.monotonic() + SLICE_S
 
     def empty_out(self) -> list[Database]:
-        """Takes the old data away before the new are there; returns the databases that hold them."""
+        """Removes the old data before the new data is loaded; returns the databases with the old data."""
         return self._exchange(self._empty_ones())
 
     def swap_in(self) -> list[Database]:
-        """Makes what was loaded the data set; returns the databases that hold the old one."""
+        """Makes the loaded data live; returns the databases that hold the old data."""
         assert self.ended, "the file is not whole"
         return self._exchange(self._fresh)
 

@@ -1,12 +1,12 @@
-"""How long a replica waits before it turns to its primary again.
+"""How long a replica waits before it reconnects to its primary.
 
-- After a link that held: not at all.
-- While the primary cannot be reached: 0.1 s, doubling up to 1 s, since one that restarts is to be found soon.
-  While it refuses us, or the link breaks in the midst of a snapshot: up to 8 s.
-- After data that are of no use here, a stream that cannot be followed or a snapshot that cannot be read: at
-  first 0.1 s, then 1 s, doubling up to 5 minutes. Each try costs the primary a whole snapshot. The first is
-  likely to help: a command is not known here, but what it did is in the next snapshot. Where an application
-  goes on using that command, no snapshot helps for long. All is forgotten after 10 minutes without such data.
+- After a stable link: not at all.
+- While the primary is unreachable: 0.1 s, doubling up to 1 s, so that a restarted primary is found soon.
+  While it refuses us, or the link breaks during a snapshot: up to 8 s.
+- After unusable data (a stream that cannot be followed, or a snapshot that cannot be read): 0.1 s at first,
+  then 1 s, doubling up to 5 minutes, because each try costs the primary a whole snapshot. The first try is
+  likely to help: the next snapshot contains the effect of a command that is unknown here. If an application
+  keeps using that command, no snapshot helps for long. Ten minutes without such data reset the back-off.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ _FORGOTTEN_AFTER_S = 600.0
 
 
 class Pauses:
-    """Those before one primary is asked again. Each method says what has ended and returns the pause, in
-    seconds.
+    """The back-off for reconnecting to one primary. Each method is named after how the last attempt ended,
+    and returns the pause in seconds.
     """
 
     def __init__(self) -> None:

@@ -1,12 +1,12 @@
-"""The side of a node that has replicas: gives each a snapshot and then the stream, and watches over them.
+"""The primary side of a node: sends each replica a snapshot and then the stream, and monitors the replicas.
 
-A primary's replicas get what it makes, those of a replica what it passes on; the difference is the stream's
-(`node.replication.stream`), not ours. What a turn fed to the stream leaves at its end (`flush`), in one
-piece, before the replies to the clients that caused it.
+A primary sends the stream that it produces, a replica the stream that it relays. `node.replication.stream`
+handles that difference. Everything that a turn fed to the stream is sent in one piece at its end (`flush`),
+before the replies to the clients that caused it.
 
-A replica whose history the backlog still covers goes on from where it was (+CONTINUE). Any other gets
-+FULLRESYNC with the offset of the cut, and a snapshot: in line when the data set is small, else from a forked
-child (`node.replication.transfer`), for which repl-diskless-sync-delay lets others arrive first.
+A replica whose offset is still in the backlog continues from there (+CONTINUE). Any other gets +FULLRESYNC
+with the snapshot's offset, and a snapshot: inline if the data set is small, else from a forked child
+(`node.replication.transfer`). repl-diskless-sync-delay delays the fork, so that more replicas can join.
 
 Source: https://redis.io/docs/management/replication/; texts of errors and log lines are Redis 7.2's.
 """
@@ -35,18 +35,18 @@ from node.session.session import Session
 _PING = [b"PING"]
 _GETACK = [b"REPLCONF", b"GETACK", b"*"]
 _GETACK_SYNCED = [b"REPLCONF", b"GETACK", b"AOF"]
-"""Sync first, if you can: redis-server does not look at the last word, and takes it for the other."""
+"""Asks replicas to fsync first. redis-server ignores the last argument and treats it as a plain GETACK."""
 
 Spawn = Callable[[Callable[[], Awaitable[None]]], bool]
 """Starts a task; False while none can be started (the node does not run yet)."""
 
 
 class Primary:
-    """`makes_stream` tells whether the stream is ours (a primary) or passed on (a replica).
+    """`makes_stream` returns whether the stream is produced here (a primary) or relayed (a replica).
 
-    `expected` tells how many replicas are known to this node, None when nobody knows (outside a cluster);
-    `may_cut` whether a snapshot of this moment holds all that the stream made; `selected_db` the database of
-    a stream passed on. `on_backlog` is called when the backlog has come or gone.
+    `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
+    `may_cut` returns whether a snapshot taken now would hold all of the stream's changes. `selected_db`
+    returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class Primary:
             makes_stream,
             self.update_guard,
         )
-        self.offset_held_until_ms = 0  # a fail-over compares offsets: nothing of our own may move ours
+        self.offset_held_until_ms = 0  # a fail-over compares offsets, so this node must not move its own
         self._selected_db = selected_db
         self._on_backlog = on_backlog
         self._may_cut = may_cut
@@ -116,8 +116,8 @@ class Primary:
     # The stream
 
     def flush(self, *, with_next: bool = False) -> None:
-        """Hands what was fed to the replicas; called at the end of every turn. `with_next`: they need not
-        have it before what follows.
+        """Sends what was fed to the replicas; called at the end of every turn. With `with_next`, the data may
+        wait and be sent with the next data.
         """
         acks = self.acks
         if (acks.wanted or acks.wanted_synced) and not self.offset_held:
@@ -140,19 +140,19 @@ class Primary:
                 self._stats.replication_output_bytes += len(data)
 
     def send_now(self) -> None:
-        """What was to go to the replicas with the next waits no longer."""
+        """Sends the data that `with_next` has delayed."""
         for replica in self.replicas:
             replica.session.transport.send_now()
 
     def drop_replicas(self) -> None:
-        """Ends every replica's connection: the history they follow has a new name, or is over."""
+        """Closes every replica's connection, because the replication id has changed or the history ended."""
         for replica in self.replicas:
             replica.session.transport.close(after_output=False)
 
     # A replica asks
 
     def partial(self, session: Session, replid: bytes, offset: int) -> bool:
-        """PSYNC with a history: True when the replica goes on from `offset`, the first byte it lacks."""
+        """PSYNC with a history: True if the replica continues from `offset`, the first byte it lacks."""
         self.flush()
         replica = self.replicas.of(session)
         held = self._continuation(replica, replid, offset)
@@ -215,7 +215,7 @@ class Primary:
         replica.session.update_guard()
 
     def open_backlog(self) -> None:
-        """Starts to count and hold the stream, if that is not so yet, under a new id."""
+        """Creates the backlog, with a new replication id, unless there is one."""
         if self._stream.backlog is None:
             self._stream.begin_history()
             self._stream.open_backlog(self._config[directives.REPL_BACKLOG_SIZE])
@@ -232,7 +232,7 @@ class Primary:
         waiting = self.replicas.waiting()
         if not waiting or self._transfer is not None or not self._may_cut():
             return
-        self.flush()  # what was fed before the cut is in the snapshot, and must not be sent after it
+        self.flush()  # the snapshot includes what was fed so far, which must not be sent after it
         for replica in waiting:
             if replica.wants_keys:
                 continue
@@ -247,11 +247,11 @@ class Primary:
                 self._give(replica, whole)
 
     def alike(self, waiting: list[Replica]) -> list[Replica]:
-        """Those that the same snapshot can serve as the first."""
+        """The replicas that can read the same snapshot format as the first one."""
         return [replica for replica in waiting if replica.field_expiry is waiting[0].field_expiry]
 
     def _transfer_to(self, waiting: list[Replica]) -> None:
-        """From a child, unless there is another, or more replicas may come that the same one can serve."""
+        """Starts a forked transfer, unless another child is running or more replicas may still join."""
         if not self._snapshots.may_fork or not self._is_time(waiting):
             return
         disk_less = self._config[directives.REPL_DISKLESS_SYNC] and all(r.understands_eof for r in waiting)
@@ -261,14 +261,14 @@ class Primary:
             self._transfer = transfer
 
     def _give(self, replica: Replica, whole: bytes) -> None:
-        """All of a snapshot of this moment."""
+        """Sends the replica a complete snapshot that was just taken."""
         self.begin(replica)
         replica.session.transport.send(b"$%d\r\n" % len(whole))
         replica.session.transport.send(whole)
         self.finish(replica, starts_on_ack=False)
 
     def _fits_output(self, size: int) -> bool:
-        """What is queued at once counts against the limit of a replica's output; a transfer waits for it."""
+        """An inline snapshot is queued at once, so it must fit the output limit; a transfer is paced."""
         hard_bytes = replica_output_limit(self._config).hard_bytes
         return not hard_bytes or size < hard_bytes
 
@@ -288,7 +288,7 @@ class Primary:
         return StreamPosition(self._selected_db(), self._stream.replid, self._stream.offset)
 
     def cut(self, replicas: list[Replica]) -> StreamPosition:
-        """The snapshot shows the data as of now: what follows is held back for these."""
+        """Marks the snapshot point: later changes are buffered for these replicas."""
         self.flush()
         for replica in replicas:
             self.begin(replica)
@@ -322,7 +322,7 @@ class Primary:
         self.start_waiting()
 
     def stall_timeout_s(self) -> float:
-        """How long a replica may take nothing of its snapshot."""
+        """How long a replica may go without reading any of its snapshot."""
         return float(self._config[directives.REPL_TIMEOUT])
 
     # What replicas say
@@ -359,11 +359,11 @@ class Primary:
         return sum(replica.lag_s(now_ms) <= most_s for replica in self.replicas.online())
 
     def in_step(self) -> int:
-        """How many have taken our data, or had them, and follow."""
+        """The number of online replicas that have acknowledged having our data."""
         return sum(replica.has_loaded for replica in self.replicas.online())
 
     def update_guard(self) -> None:
-        """Writes are refused while too few replicas are there: for min-replicas-to-write, or to confirm."""
+        """Refuses writes while there are too few replicas for min-replicas-to-write, or to confirm writes."""
         least = self._config[directives.MIN_REPLICAS_TO_WRITE]
         wanted = self._makes_stream() and least > 0 and self._config[directives.MIN_REPLICAS_MAX_LAG] > 0
         self.confirmation.update()
@@ -373,21 +373,21 @@ class Primary:
     # Time
 
     def every_second(self) -> None:
-        """Pings, time-outs, the life of the backlog, and snapshots that are due."""
+        """Sends pings, checks time-outs, expires the backlog, and starts snapshots that are due."""
         now_ms = self._clock.now_ms
         self._drop_silent(now_ms)
         self._ping(now_ms)
         for replica in self.replicas.waiting() + (self._transfer.spooling() if self._transfer else []):
-            replica.session.transport.send(b"\n")  # nothing to say yet, and still here
+            replica.session.transport.send(b"\n")  # a keep-alive while the replica waits
         self._age_backlog(now_ms)
         self.start_waiting()
         self.update_guard()
 
     def _ping(self, now_ms: int) -> None:
         period_ms = self._config[directives.REPL_PING_REPLICA_PERIOD] * 1000
-        if Guard.PAUSED in self._guards:  # the offset is compared; but a long pause must not cost the links
+        if Guard.PAUSED in self._guards:  # keep the offset still, but without letting the links time out
             period_ms = max(period_ms, self._config[directives.REPL_TIMEOUT] * 500)
-        # Clients are not told of a replica at offset 0, which may lack all data: the first PING goes at once.
+        # A replica at offset 0 may lack all data and is hidden from clients, so send the first PING at once.
         if now_ms - self._pinged_ms < period_ms and self._stream.offset:
             return
         if self._makes_stream() and len(self.replicas) and not self.offset_held:
@@ -397,7 +397,7 @@ class Primary:
     def _drop_silent(self, now_ms: int) -> None:
         limit_ms = self._config[directives.REPL_TIMEOUT] * 1000
         for replica in self.replicas.online():
-            heard_ms = max(replica.ack_ms, replica.session.last_seen_ms)  # empty lines count: it loads
+            heard_ms = max(replica.ack_ms, replica.session.last_seen_ms)  # it sends newlines while loading
             if replica.acknowledges and now_ms - heard_ms > limit_ms:
                 self._log.warning(f"Disconnecting timedout replica (streaming sync): {replica.name}")
                 replica.session.transport.close(after_output=False)
@@ -413,7 +413,7 @@ class Primary:
             self._log.notice(f"Replication backlog freed after {ttl_s} seconds without connected replicas.")
 
     def alone_from_now(self) -> None:
-        """A promotion: the time without replicas, that ends the backlog, counts from here."""
+        """On promotion: restarts the time without replicas after which the backlog is freed."""
         self._alone_since_ms = self._clock.now_ms
 
     def _resize_backlog(self, size_bytes: int) -> None:

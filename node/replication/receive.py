@@ -1,10 +1,10 @@
-"""The snapshot behind +FULLRESYNC, off the wire.
+"""Receives the snapshot that follows +FULLRESYNC.
 
-    $<length>\r\n, then so many bytes                     (the primary had the whole file)
-    $EOF:<40 bytes>\r\n, the file, the same 40 bytes       (it made it while sending)
+    $<length>\r\n, then that many bytes                    (the primary had the whole file)
+    $EOF:<40 bytes>\r\n, the file, the same 40 bytes       (the primary streams it)
 
-Empty lines may come before, while the primary prepares. Where the file goes, into a loader or first to disk,
-is the business of the sink that is opened when the first line is known.
+Empty lines may come first, while the primary prepares. A sink is opened once the first line has been read,
+and decides whether the file goes into a loader or to disk first.
 
 Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisation.
 """
@@ -23,8 +23,8 @@ MARK_BYTES = 40
 
 
 class Sink(Protocol):
-    """Takes the file. One that reads it knows where it `ended`, and keeps the `rest`; another takes the mark
-    for a part of it, and has it as `rest`.
+    """Consumes the file. A sink that parses it knows when it has `ended`, and keeps later bytes in `rest`. A
+    sink that does not parse it is fed the end mark too, and returns that as `rest`.
     """
 
     @property
@@ -36,7 +36,7 @@ class Sink(Protocol):
 
 
 OpenSink = Callable[[int, bool], Sink]
-"""Called with the length of the file, 0 when it is not known, and whether a mark ends it."""
+"""Called with the length of the file (0 if unknown), and whether a mark ends it."""
 
 
 class Receiver:
@@ -53,7 +53,7 @@ class Receiver:
         self.total_bytes = 0
 
     async def run(self, timeout_s: float) -> bytes:
-        """Receives the whole file; returns what came behind it. Raises Refused, LinkError, RdbError."""
+        """Receives the whole file; returns the bytes after it. Raises Refused, LinkError, RdbError."""
         line = b""
         while not line:
             line = await reply_line(self._connection, timeout_s)
@@ -87,9 +87,9 @@ class Receiver:
         return rest
 
     async def _until(self, mark: bytes, sink: Sink) -> bytes:
-        """The sink may hold the last record back until it hears that nothing more comes, or know no end: so
-        the mark is looked for at the end of what has been received, where it is as long as the primary waits
-        for us.
+        """Receives up to the end mark. The sink may hold back the last record until it is closed, or may not
+        detect the end at all. So this looks for the mark at the end of the received bytes: the primary sends
+        nothing after it until we acknowledge.
         """
         tail = rest = b""
         ended = False

@@ -1,16 +1,16 @@
-"""Commands of our primary that are refused here, and what follows.
+"""Handles commands from our primary that fail here.
 
-A stream holds what has succeeded at the primary (the test suites of Redis and Valkey run with replicas that
-die of an error). So an error means that this node does not understand its primary, or that its data are not
-the primary's. What follows was made for other data than are here; behind a SELECT that was refused it is for
-another database. So the stream ends there. How the data come back is told in `node.replication.follower`.
+A stream contains only commands that succeeded on the primary (the test suites of Redis and Valkey run with
+replicas that die on an error). So an error means that this node does not understand its primary, or that its
+data differs from the primary's. Later commands then assume data that is not here, and after a refused SELECT
+they are meant for another database. So the stream ends there; `node.replication.follower` describes recovery.
 
-Two errors are logged and passed over. CLUSTER SETSLOT tells what the nodes of a cluster tell each other as
-well. And where clients may write to a replica (replica-read-only no), a command may find what they have made
-of the data.
+Two kinds of error are logged and skipped. One is CLUSTER SETSLOT, whose information also arrives over the
+cluster bus. The other occurs on a writable replica (replica-read-only no), where clients may have changed the
+data that a command finds.
 
-With propagation-error-behavior panic or panic-on-replicas an error ends the process, but for a replica that
-clients may write to, as in redis-server.
+With propagation-error-behavior panic or panic-on-replicas, an error exits the process, except on a writable
+replica, as in redis-server.
 
 Source: redis.conf on propagation-error-behavior; the first log line is Redis 7.2's.
 """
@@ -29,8 +29,8 @@ from node.replication.handshake import shown
 
 
 class StreamError(Exception):
-    """What the primary sent cannot be applied; the text says what and why, in one line. `is_half_done`: some
-    of it may have been, as of a transaction.
+    """The primary's stream cannot be applied; the one-line message says what failed and why. `is_half_done`
+    means that a part may have been applied, as with a transaction.
     """
 
     is_half_done = False
@@ -46,8 +46,8 @@ class Refusals:
         self._die = die
 
     def judge(self, command: Command | None, name: bytes, text: bytes) -> None:
-        """The primary's command `name` was answered with the error `text`. Raises StreamError when the stream
-        cannot go on behind it.
+        """Handles the error reply `text` to the primary's command `name`. Raises StreamError if the stream
+        cannot continue after it.
         """
         title = shown(command.title if command is not None else name)
         self._stats.unexpected_error_replies += 1

@@ -1,9 +1,9 @@
 """One replica as its primary sees it, and the collection of all of them.
 
-A replica is a client's session that asked to be one. It waits for a snapshot (`WAITING`), gets it (`LOADING`:
-what changes meanwhile is held back for it, from the cut on), and then gets the stream (`ONLINE`). After a
-snapshot that ended with a mark, the stream begins only with the replica's first acknowledgement: redis-server
-finds the mark at the end of what it has read, and so nothing may follow it at once.
+A replica is a client session that asked for the stream. It waits for a snapshot (`WAITING`), receives it
+(`LOADING`: changes after the snapshot point are buffered for it), and then receives the stream (`ONLINE`).
+After a snapshot with an end mark, the stream starts only with the replica's first acknowledgement:
+redis-server looks for the mark at the end of what it has read, so nothing may follow it directly.
 
 Source: https://redis.io/docs/management/replication/; the names of states are those of INFO replication.
 """
@@ -20,26 +20,26 @@ from node.rdb.primitives import FieldExpiry
 from node.session.session import Session
 
 REPLICA_VERSION = (9, 0, 0)
-"""What Shoal says to its primary: of the Valkey that it is like as a replica, the first that reads hashes
-whose fields have deadlines. If there is one, Valkey 9 has no snapshot for older replicas.
+"""The Valkey version that Shoal announces to its primary: the first that reads hashes with field deadlines.
+If such a hash exists, Valkey 9 sends no snapshot to older replicas.
 """
 _KNOWS_SETSLOT_SINCE = (8, 0, 0)
 _HAS_FIELD_EXPIRY_SINCE = (9, 0, 0)
 
 
 class State(Enum):
-    """The value is the word of INFO replication."""
+    """The value is shown in INFO replication."""
 
-    GREETING = "none"  # said something about itself, and has not asked for the stream
+    GREETING = "none"  # has sent REPLCONF, but not yet asked for the stream
     WAITING = "wait_bgsave"
     LOADING = "send_bulk"
     ONLINE = "online"
-    SNAPSHOT_ONLY = "rdb_transmitted"  # has all that it asked for
+    SNAPSHOT_ONLY = "rdb_transmitted"  # wanted only the snapshot, and has it
 
 
 class Replica:
-    """`ack_offset` is the last offset acknowledged, `ack_ms` when (Unix time); `synced_offset` is what it has
-    on disk, -1 while it keeps no append-only file.
+    """`ack_offset` is the last acknowledged offset and `ack_ms` its Unix time. `synced_offset` is the offset
+    that the replica has on disk, or -1 if it has no append-only file.
     """
 
     __slots__ = (
@@ -79,8 +79,8 @@ class Replica:
         self.snapshot_only = False
         self.wants_functions = self.wants_keys = True  # in the snapshot
         self.has_rdb_channel = False  # it is Redis 8.0 or later
-        self.version: tuple[int, ...] = ()  # Valkey's, since 8.0; Redis does not tell its own
-        self.node_id = b""  # in the cluster; told by who lets its primary choose when it takes over
+        self.version: tuple[int, ...] = ()  # sent by Valkey since 8.0; Redis does not send one
+        self.node_id = b""  # cluster node id; sent by replicas whose primary may tell them to take over
         self.acknowledges = True  # False after SYNC, which is older than acknowledgements
         self.ack_offset = 0
         self.synced_offset = -1
@@ -88,27 +88,27 @@ class Replica:
         self.asked_ms = 0
         self.starts_on_ack = False
         self.gone = False
-        self.has_loaded = False  # it has said that what we hold is what it holds
-        self.changed = trio.Event()  # set when it has taken what was sent, or is gone
+        self.has_loaded = False  # it has acknowledged that it holds our data
+        self.changed = trio.Event()  # set when its output has drained, or it has disconnected
         self._held: list[bytes] = []
         self._held_bytes = 0
         self._soft_since_ms = 0
 
     @property
     def name(self) -> str:
-        """As the log tells it."""
+        """The replica's name in log lines."""
         if self.port:
             return f"{self.address.decode()}:{self.port}"
         return f"client id #{self.session.id}"
 
     @property
     def knows_setslot(self) -> bool:
-        """Whether it takes CLUSTER SETSLOT from its primary."""
+        """Whether the replica accepts CLUSTER SETSLOT from its primary."""
         return self.version >= _KNOWS_SETSLOT_SINCE
 
     @property
     def field_expiry(self) -> FieldExpiry:
-        """What it reads. Shoal reads all, and says that it is `REPLICA_VERSION`."""
+        """The format that the replica reads. Shoal reads all formats, and announces `REPLICA_VERSION`."""
         if self.has_rdb_channel or self.version == REPLICA_VERSION:
             return FieldExpiry.REDIS
         return FieldExpiry.VALKEY if self.version >= _HAS_FIELD_EXPIRY_SINCE else FieldExpiry.REDIS_7
@@ -118,11 +118,11 @@ class Replica:
         return self.state is State.ONLINE and not self.starts_on_ack
 
     def lag_s(self, now_ms: int) -> int:
-        """Seconds since the last acknowledgement of one that is online."""
+        """Seconds since the last acknowledgement; 0 unless the replica is online."""
         return max(0, now_ms - self.ack_ms) // 1000 if self.state is State.ONLINE else 0
 
     def feed(self, data: bytes, *, with_next: bool = False) -> None:
-        """The next bytes of the stream: sent, held back, or not meant for it yet."""
+        """Sends, buffers or ignores the next bytes of the stream, depending on the replica's state."""
         if self.is_streaming:
             transport = self.session.transport
             (transport.send_with_next if with_next else transport.send)(data)
@@ -131,7 +131,7 @@ class Replica:
             self._held_bytes += len(data)
 
     def release(self) -> None:
-        """Sends what was held back; from now on the stream goes straight through."""
+        """Sends the buffered stream; from now on the stream is sent directly."""
         self.starts_on_ack = False
         for data in self._held:
             self.session.transport.send(data)
@@ -139,7 +139,7 @@ class Replica:
         self._held_bytes = 0
 
     def exceeds(self, limit: BufferLimit, now_ms: int) -> bool:
-        """Whether what is held back is more than client-output-buffer-limit lets a replica have."""
+        """Whether the buffered stream exceeds client-output-buffer-limit for replicas."""
         size = self._held_bytes
         if limit.hard_bytes and size > limit.hard_bytes:
             return True
@@ -157,9 +157,7 @@ class Replica:
         self.changed.set()
 
     async def drained(self, timeout_s: float) -> bool:
-        """Waits until the socket has taken all that was sent, or the replica is gone; False when it takes
-        longer.
-        """
+        """Waits until the socket has accepted all output, or the replica is gone; False on a time-out."""
         transport = self.session.transport
         if self.gone or not transport.output_bytes():
             return True
@@ -171,7 +169,7 @@ class Replica:
 
 
 class Replicas:
-    """Those that asked for the stream, in the order they came, and those that only have greeted."""
+    """All replicas in order of arrival, including sessions that have only sent REPLCONF so far."""
 
     def __init__(self) -> None:
         self._by_session: dict[int, Replica] = {}
@@ -180,14 +178,14 @@ class Replicas:
         return iter(self.present())
 
     def present(self) -> list[Replica]:
-        """Those that asked for the stream."""
+        """The replicas that have asked for the stream."""
         return [r for r in self._by_session.values() if r.state is not State.GREETING]
 
     def __len__(self) -> int:
         return sum(r.state is not State.GREETING for r in self._by_session.values())
 
     def of(self, session: Session) -> Replica:
-        """What is known of a session; it becomes no replica by this."""
+        """The session's record, created if needed. This does not make the session a replica."""
         replica = self._by_session.get(session.id)
         if replica is None:
             replica = self._by_session[session.id] = Replica(session)

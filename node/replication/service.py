@@ -1,10 +1,9 @@
-"""Replication as the rest of a node sees it: the role, whom we follow, who follows us, and how far everyone
-is.
+"""Replication as the rest of a node sees it: the role, our primary, our replicas, and their offsets.
 
-A node has one stream (`node.replication.stream`) and two sides to it: `primary`, that gives it to replicas,
-and `follower`, that gets it from a primary. A primary makes the stream from the changes it is told of; a
-replica is told of changes too, when it applies its primary's, and listens to none of them, since it passes on
-what it received. So a write to a replica that is not read-only stays on that replica.
+A node has one stream (`node.replication.stream`) with two sides: `primary` sends it to replicas, and
+`follower` receives it from a primary. A primary builds the stream from propagated changes. Changes are also
+propagated on a replica, when it applies its primary's commands, but its stream ignores them and relays the
+received bytes instead. So a write to a writable replica stays on that replica.
 
 Source: https://redis.io/docs/management/replication/
 """
@@ -47,11 +46,11 @@ Task = Callable[[], Awaitable[None]]
 
 
 class Replication:
-    """One per node. `sinks` are those of `node.server.propagation`; `expected_replicas` tells how many
-    replicas are known to this node, None when nobody knows, and `may_cut` whether a snapshot may be made now.
+    """One per node. `sinks` is the list from `node.server.propagation`. `expected_replicas` returns how many
+    replicas this node should have, or None if unknown. `may_cut` returns whether a snapshot may be taken now.
 
-    Services hang themselves into `on_role_change`, `on_link_session` (a new session stands for the primary)
-    and `on_data_replaced` (another data set took the place of ours: every key may have changed).
+    Services register callbacks in `on_role_change`, `on_link_session` (a new session represents the primary)
+    and `on_data_replaced` (the data set was replaced, so every key may have changed).
     """
 
     def __init__(
@@ -87,9 +86,9 @@ class Replication:
         self._new_call = new_call
         self._settle = settle
         self._nursery: trio.Nursery | None = None
-        self._asked_offset = -1  # up to which `lagging` has asked for acknowledgements
+        self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
         self.expected_replicas = expected_replicas
-        self._withheld = False  # whether replicas get nothing from here
+        self._withheld = False  # whether replicas are refused
         self.on_role_change: list[Callable[[], None]] = []
         self.on_data_replaced: list[Callable[[], None]] = []
         self.on_link_session: list[Callable[[Session], None]] = []
@@ -113,7 +112,7 @@ class Replication:
             (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_guards
         )
 
-    # Who we are
+    # Role and state
 
     @property
     def is_primary(self) -> bool:
@@ -126,30 +125,30 @@ class Replication:
 
     @property
     def link_up(self) -> bool:
-        """Whether a replica is connected to its primary and in step with it."""
+        """Whether a replica is connected to its primary and in sync with it."""
         return self.follower.is_up
 
     @property
     def is_stuck(self) -> bool:
-        """Whether a replica lacks writes that it has received and cannot make."""
+        """Whether a replica has received writes that it cannot apply."""
         return bool(self.follower.stuck)
 
     @property
     def was_linked(self) -> bool:
-        """Whether a replica has been in step with its primary since it was told to follow it."""
+        """Whether a replica has been in sync with its primary since it was told to follow it."""
         return self.follower.was_up
 
     @property
     def replicas(self) -> list[Replica]:
-        """Those that asked for the stream: address, port, state, ack_offset, lag_s()."""
+        """The replicas that have asked for the stream: address, port, state, ack_offset, lag_s()."""
         return self.primary.replicas.present()
 
     def offset(self) -> int:
-        """How much of the stream is in our data: made (a primary) or applied (a replica)."""
+        """The stream offset of our data: produced (on a primary) or applied (on a replica)."""
         return self.stream.offset
 
     def position(self) -> StreamPosition | None:
-        """Where the stream stands, for a snapshot of this moment; None when nobody could go on from there."""
+        """The stream's position for a snapshot taken now; None if no partial resync could start there."""
         stream = self.stream
         if stream.backlog is None or stream.is_torn:
             return None
@@ -157,26 +156,26 @@ class Replication:
         return StreamPosition(db, stream.replid, stream.offset)
 
     def data_age_ms(self, now_ms: int) -> int | None:
-        """How long ago a replica's data were its primary's; None when they never were, and for a primary."""
+        """How long ago a replica's data last matched its primary's; None if never, and on a primary."""
         return self.follower.data_age_ms(now_ms)
 
     def has_data(self) -> bool:
-        """Whether a replica has a data set, be it old or empty: one it was given, or one from its files."""
+        """Whether a replica has a data set, even a stale or empty one, from a sync or from its files."""
         follower = self.follower
         has_any = follower.is_up or self.stream.offset > 0 or follower.held_keys() > 0
         return has_any and not follower.gave_up_data
 
     def replicas_in_step(self) -> int:
-        """How many replicas have said that they hold what we hold."""
+        """The number of replicas that have acknowledged having our data."""
         return self.primary.in_step()
 
     # Orders
 
     def follow(self, host: str, port: int, data_age_ms: int | None = None) -> None:
-        """Becomes a replica of another primary, at once. One that is that primary's already does not wait any
-        longer before it connects again.
+        """Becomes a replica of the given primary at once. If it already is, skips any pause before it
+        reconnects.
 
-        `data_age_ms` is for who knows that our data are the new primary's too, and how old they are.
+        Pass `data_age_ms` if our data is known to be the new primary's too; it is the age of that data.
         """
         if self.follower.primary == (host, port):
             self.follower.hurry_up()
@@ -194,9 +193,9 @@ class Replication:
         self._role_changed()
 
     def promote(self) -> None:
-        """Becomes a primary, at once, with the data as they are; nothing happens when it is one.
+        """Becomes a primary at once, with the current data; does nothing on a primary.
 
-        The history goes on under a new name, and replicas of the old one may continue.
+        The history continues under a new id, and replicas of the old id may resync partially.
         """
         if self.is_primary:
             return
@@ -214,10 +213,10 @@ class Replication:
     def restart_from(
         self, position: StreamPosition, is_replica: bool, expired: list[tuple[int, bytes]]
     ) -> None:
-        """The data are those of a snapshot that was made there: a replica may go on, and may its own.
+        """After loading a snapshot taken at `position`: lets this node and its replicas resync partially.
 
-        A primary begins a history of its own there, so replicas that were no further may follow it. `expired`
-        are keys of the snapshot (database, key) that are not in our data, and may be in theirs.
+        A primary starts a new history there, which replicas that were not further ahead can follow. `expired`
+        lists the snapshot's keys (database, key) that were not loaded here, but that replicas may still have.
         """
         self.stream.adopt(position.replid, position.offset, self._config[directives.REPL_BACKLOG_SIZE])
         if is_replica:
@@ -231,7 +230,7 @@ class Replication:
         self.primary.flush()
 
     def follow_for(self, host: str, port: int, client: str) -> bool:
-        """REPLICAOF by `client`; False when that is whom we follow."""
+        """REPLICAOF from `client`; False if we already follow that primary."""
         if self.follower.primary == (host, port):
             self._log.notice(
                 "REPLICAOF would result into synchronization with the master we are already connected with. "
@@ -250,8 +249,8 @@ class Replication:
             self._log.notice(f"MASTER MODE enabled (user request from '{client}')")
 
     def hold_offset(self, until_ms: int) -> None:
-        """Until that time (0: no longer) a paused primary moves its offset by nothing of its own, while a
-        replica that is to take over compares it: no PING, no GETACK, no expired keys.
+        """Freezes a paused primary's offset until `until_ms` (0 releases it), while the replica that takes
+        over compares offsets: no PING, no GETACK, no key expiry.
         """
         self.primary.offset_held_until_ms = until_ms
         self.choose_expiry()
@@ -261,9 +260,9 @@ class Replication:
     def when_acknowledged(
         self, offset: int, count: int, callback: Callable[[int], None]
     ) -> Callable[[], None]:
-        """Calls back once, with the number, when `count` replicas have acknowledged `offset`.
+        """Calls `callback` once, with the number of replicas, when `count` have acknowledged `offset`.
 
-        Replicas are asked at once. Returns what forgets it.
+        The replicas are asked at once. Returns a function that cancels the wait.
         """
         waiter = self.primary.acks.wait(offset, count, callback)
         return waiter.cancel
@@ -283,15 +282,15 @@ class Replication:
         self._log.notice(f"MASTER MODE enabled (failover request from '{client}')")
 
     def withhold(self, *, withheld: bool) -> None:
-        """While withheld, nobody becomes or stays a replica of ours."""
+        """While withheld, existing replicas are disconnected and new ones are refused."""
         if withheld and not self._withheld:
             self.primary.drop_replicas()
         self._withheld = withheld
 
     def serve(self, session: Session, replid: bytes | None, offset: int) -> None:
-        """PSYNC (with a history's id, or `?`), or SYNC (None): makes a replica of a client.
+        """PSYNC (with a replication id, or `?`), or SYNC (None): turns a client into a replica.
 
-        The answer goes out at once or when a snapshot is ready. Raises CommandError.
+        The reply is sent at once, or when a snapshot is ready. Raises CommandError.
         """
         if session.is_replica:
             return
@@ -307,7 +306,7 @@ class Replication:
             self.primary.full(session, acknowledges=replid is not None)
 
     def wait(self, session: Session, count: int, deadline_ms: int | None) -> bytes | Block:
-        """WAIT: for `count` acknowledgements of all that was written until now."""
+        """WAIT: blocks until `count` replicas have acknowledged all writes so far."""
         offset, acks = self.stream.data_offset, self.primary.acks
         have = acks.count(offset)
         if have >= count or session.deny_blocking:
@@ -334,10 +333,10 @@ class Replication:
         return behind
 
     def hand_over(self) -> None:
-        """Before a primary of a cluster ends: tells a replica that has all data to take over at once.
+        """Before a cluster primary shuts down: tells a fully synced replica to take over at once.
 
-        All replicas read the same stream, and those that it is not for pass over the order. Who does not know
-        it has not told its node's id, and would stumble.
+        All replicas read the same stream, and the others skip the command. A replica that has not sent its
+        node id does not know the command and would fail on it; with such a replica, nothing is sent.
         """
         replicas = [replica for replica in self.primary.replicas if replica.state is State.ONLINE]
         if not all(replica.node_id for replica in replicas):
@@ -373,7 +372,7 @@ class Replication:
         self._nursery.start_soon(task)
         return True
 
-    # What follows from a change
+    # Reacting to changes
 
     def _role_changed(self) -> None:
         self.primary.offset_held_until_ms = 0
@@ -385,12 +384,12 @@ class Replication:
             callback()
 
     def choose_expiry(self) -> None:
-        """To be called when `keys_expire`, or whether keys are imported, may be another."""
+        """To be called when `keys_expire` or the import mode may have changed."""
         self._policy.expires = self.keys_expire and not self._policy.imports
 
     @property
     def keys_expire(self) -> bool:
-        """Not on a replica, and not while writes wait."""
+        """Whether keys may expire: not on a replica, and not while writes are paused."""
         return self.is_primary and not (self.primary.offset_held or Guard.PAUSED in self._guards)
 
     def _choose_sink(self) -> None:
@@ -414,7 +413,7 @@ class Replication:
             callback()
 
     def _end_blocks(self) -> None:
-        """Clients that wait for a primary's changes would wait for ever."""
+        """Unblocks and closes blocked clients, which would wait for ever on a replica."""
         for session in self._clients:
             if session.blocked is not None and session.blocked.kind != POSTPONED:
                 self._clients.unblock(session, UNBLOCKED)

@@ -1,7 +1,7 @@
-"""A primary's snapshot on disk, whole, before the old data go: so that never both are in memory.
+"""Stores a primary's snapshot on disk before the old data is dropped, so that both are never in memory.
 
-The file has no name, and is gone with the process. It is looked over before anything is given up for it:
-that it is an RDB of a version we read, and that its checksum is right.
+The file is anonymous and disappears with the process. It is verified before any data is dropped: it must be
+an RDB, and its checksum must be right.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _FIRST_VERSION_WITH_SUM = 5
 
 
 class Spool:
-    """A sink (`node.replication.receive`), then the file in pieces. Raises Refused when the disk fails."""
+    """A sink (`node.replication.receive`) that is then read in pieces. Raises Refused on disk errors."""
 
     def __init__(self, directory: str, *, has_mark: bool) -> None:
         self._waiting: list[bytes] = []
@@ -45,7 +45,7 @@ class Spool:
 
     @property
     def ended(self) -> bool:
-        """Never: nobody has read it."""
+        """Always False, because the spool does not parse the file."""
         return False
 
     @property
@@ -55,14 +55,14 @@ class Spool:
 
     @property
     def size_bytes(self) -> int:
-        """Of the file, without the mark."""
+        """The size of the file, without the end mark."""
         return self._written_bytes - self._mark_bytes
 
     def discard(self) -> None:
         self._file.close()
 
     async def feed(self, data: bytes) -> bool:
-        """The next bytes of the file; False, since nothing is known of its end."""
+        """Stores the next bytes of the file. Returns False, since the spool cannot detect the end."""
         self._waiting.append(data)
         self._waiting_bytes += len(data)
         if self._mark_bytes:
@@ -72,7 +72,7 @@ class Spool:
         return False
 
     async def close(self) -> None:
-        """All has been fed."""
+        """Writes the remaining bytes at the end of the input."""
         await self._write()
 
     async def _write(self) -> None:
@@ -92,16 +92,16 @@ class Spool:
         self._file.flush()
 
     async def look_over(self) -> None:
-        """Raises RdbError when the file is none, or damaged."""
+        """Raises RdbError if the file is not an RDB, or is damaged."""
         crc, last, head = 0, b"", b""
-        summed_bytes = self.size_bytes - _SUM_BYTES  # that are yet to be read
+        summed_bytes = self.size_bytes - _SUM_BYTES  # checksummed bytes that are still to be read
         self.rewind()
         while piece := await self.read():
             head = head or piece[:_HEAD_BYTES]
             crc = crc64(memoryview(piece)[: max(summed_bytes, 0)], crc)
             summed_bytes -= len(piece)
             last = (last + piece[-_SUM_BYTES:])[-_SUM_BYTES:]
-        reader = RdbReader(relaxed=True)  # whether the version will do is for who loads the file
+        reader = RdbReader(relaxed=True)  # the loader decides whether the version is acceptable
         for _ in reader.feed(head):
             pass
         if len(head) < _HEAD_BYTES or self.size_bytes < _HEAD_BYTES + _SUM_BYTES:
@@ -111,12 +111,12 @@ class Spool:
             raise RdbError(self.size_bytes - _SUM_BYTES, "wrong checksum")
 
     def rewind(self) -> None:
-        """The next `read` begins at the beginning."""
+        """Makes the next `read` start at the beginning."""
         self._left_bytes = self.size_bytes
         self._file.seek(0)
 
     async def read(self) -> bytes:
-        """The next piece of the file, none at its end; lets others run before. Raises Refused."""
+        """The next piece of the file, or b"" at its end; may yield to other tasks first. Raises Refused."""
         await self._pace.breathe()
         try:
             piece = self._file.read(min(PIECE_BYTES, self._left_bytes))

@@ -1,13 +1,13 @@
-"""The replication stream of a node: its history's name, its length, and what is on its way out.
+"""The replication stream of a node: its replication id, its offset, and the bytes waiting to be sent.
 
 A *replication id* names a history of changes, an *offset* a point in it: two nodes at one id and one offset
-hold the same data. A primary makes the stream (`feed`); a replica passes on its primary's, byte for byte
-(`relay`), so its own replicas count the same offsets. When a replica is promoted, its history branches off:
-the new one gets a new id, and the old id stays valid as the second one, up to the offset where the branch
-begins, so that siblings may continue without a full synchronisation.
+hold the same data. A primary produces the stream (`feed`); a replica relays its primary's, byte for byte
+(`relay`), so its own replicas count the same offsets. When a replica is promoted, its history branches off
+and gets a new id. The old id stays valid as the second id, up to the offset of the branch, so that sibling
+replicas can continue without a full sync.
 
-What one turn of the loop fed is gathered and taken together (`take`), into the backlog and to the replicas.
-Without a backlog nothing is counted: nobody can ask for it.
+The bytes fed in one turn of the loop are buffered and taken together (`take`), for the backlog and the
+replicas. Without a backlog nothing is counted, since no replica could ask for it.
 
 Source: https://redis.io/docs/management/replication/, "Replication ID explained".
 """
@@ -24,8 +24,8 @@ from node.keyspace.older import encoded_for_older, known_to_older
 from node.replication.backlog import Backlog
 from node.resp.encode import command
 
-# Twice as fast as node.resp.encode.command, and asked for every write; five times slower with a word of many
-# megabytes. (Its stub knows one argument only.)
+# Runs on every write, and is twice as fast as node.resp.encode.command; but five times slower with an
+# argument of many megabytes. (Its type stub declares only one argument.)
 _encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]
 
 NO_REPLID = b"0" * 40
@@ -38,9 +38,9 @@ def new_replid() -> bytes:
 
 
 class Stream:
-    """`offset` is that of the last byte fed, `data_offset` that of the last change this node made (PINGs and
-    the like may follow it); `second_offset` is the first that `replid2` does not hold for. `is_torn`: a part
-    of a transaction that stands behind `offset` is in the data, so that nobody can go on from here.
+    """`offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like
+    may follow it). `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that
+    the data includes part of a transaction after `offset`, so no partial resync can start here.
     """
 
     def __init__(self) -> None:
@@ -51,7 +51,7 @@ class Stream:
         self.second_offset = -1
         self.is_torn = False
         self.backlog: Backlog | None = None
-        self.is_for_older = False  # a replica that follows it is older: see node.keyspace.older
+        self.is_for_older = False  # one of the replicas is an older server: see node.keyspace.older
         self._selected = -1  # the database of the last command; -1: the next one is preceded by SELECT
         self._pending: list[bytes] = []
 
@@ -72,7 +72,7 @@ class Stream:
         self.data_offset = self.offset
 
     def feed_encoded(self, db_index: int, data: bytes) -> None:
-        """A primary's commands in a row, encoded as they are to stand in the stream."""
+        """Consecutive commands of a primary that are already encoded for the stream."""
         if self.is_for_older:
             data = encoded_for_older(data)
         if db_index != self._selected:
@@ -85,21 +85,21 @@ class Stream:
         self.data_offset = self.offset
 
     def feed_bare(self, argv: list[bytes]) -> None:
-        """A command that is for no database."""
+        """Feeds a command that belongs to no database."""
         self.relay(_encode(tuple(argv)))
 
     def relay(self, data: bytes) -> None:
-        """Bytes of the stream as they are."""
+        """Appends raw bytes to the stream."""
         self._pending.append(data)
         self.offset += len(data)
 
     @property
     def selected_db(self) -> int:
-        """The database of what is fed next without SELECT."""
+        """The database that the next command applies to if no SELECT precedes it."""
         return max(self._selected, 0)
 
     def take(self) -> bytes:
-        """What was fed since the last call; it is in the backlog now."""
+        """Returns the bytes fed since the last call, and appends them to the backlog."""
         if not self._pending:
             return b""
         data = b"".join(self._pending)
@@ -109,17 +109,17 @@ class Stream:
         return data
 
     def select_again(self) -> None:
-        """The next command is preceded by SELECT: whoever starts to listen here knows no database."""
+        """Forces a SELECT before the next command: a replica that starts here has no selected database."""
         self._selected = -1
 
     def open_backlog(self, size_bytes: int) -> None:
-        """From here on the stream is counted and held."""
+        """Starts counting the stream and keeping it in a backlog."""
         assert not self._pending, "to be taken first"
         self.backlog = Backlog(size_bytes, self.offset)
         self.select_again()
 
     def close_backlog(self) -> None:
-        """Ends the history: what changes now is counted nowhere, so no replica may continue from here."""
+        """Ends the history: later changes are not counted, so no replica may continue from here."""
         self.backlog = None
         self.is_for_older = False
         self._pending.clear()
@@ -133,7 +133,7 @@ class Stream:
         self.is_torn = False
 
     def branch(self) -> None:
-        """A promotion: what follows is a history of its own, that so far the old id names too."""
+        """On promotion: starts a new replication history. The old id stays valid up to this offset."""
         if self.is_torn:
             self.begin_history()
         else:
@@ -142,13 +142,13 @@ class Stream:
         self.data_offset = self.offset
 
     def rename(self, replid: bytes) -> None:
-        """The history goes on under a new id; the old one holds up to here."""
+        """Continues the history under a new id; the old id stays valid up to this offset."""
         self.replid2 = self.replid
         self.second_offset = self.offset + 1
         self.replid = replid
 
     def adopt(self, replid: bytes, offset: int, backlog_bytes: int) -> None:
-        """After a full synchronisation: the primary's history, from `offset` on."""
+        """After a full sync: takes on the primary's history, from `offset` on."""
         self._pending.clear()
         self.replid = replid
         self.replid2 = NO_REPLID
@@ -158,5 +158,5 @@ class Stream:
         self.open_backlog(backlog_bytes)
 
     def names(self, replid: bytes, offset: int) -> bool:
-        """Whether `replid` means our history as far as the byte before `offset`."""
+        """Whether `replid` identifies our history up to the byte before `offset`."""
         return replid == self.replid or (replid == self.replid2 and offset <= self.second_offset)

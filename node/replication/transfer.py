@@ -1,9 +1,9 @@
-"""A snapshot from a forked child on its way to replicas.
+"""Sends a snapshot from a forked child to replicas.
 
-To replicas that know the end mark (capability eof) it goes as it comes: `$EOF:` and 40 random bytes, the
-file, the same bytes again. All get it together, at the pace of the slowest; one that takes nothing for
-repl-timeout is dropped. Otherwise its length has to be told first (`$<length>`): the file is gathered in a
-temporary one, which has no name.
+Replicas that know the end mark (capability eof) get it streamed: `$EOF:` and 40 random bytes, the file, the
+same bytes again. They all receive it together, at the pace of the slowest; a replica that reads nothing for
+repl-timeout is dropped. Other replicas need the length first (`$<length>`), so the snapshot is written to an
+anonymous temporary file before it is sent.
 
 Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisation.
 """
@@ -33,7 +33,7 @@ class Side(Protocol):
 
 
 class Transfer:
-    """One snapshot for the replicas that waited when it was started, and can read the same."""
+    """One snapshot for the replicas that were waiting when it started and can read the same format."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class Transfer:
         replicas: list[Replica],
         directory: str | None,
     ) -> None:
-        """`directory` is where the file is gathered, None to send it as it comes."""
+        """`directory` is where the temporary file goes, or None to stream the snapshot."""
         self._side = side
         self._snapshots = snapshots
         self._log = log
@@ -54,14 +54,14 @@ class Transfer:
         self._gathering = directory is not None
 
     def spooling(self) -> list[Replica]:
-        """Replicas that hear nothing while the file is gathered."""
+        """The replicas that receive nothing yet, because the temporary file is still being written."""
         return self._left() if self._gathering else []
 
     def _left(self) -> list[Replica]:
         return [replica for replica in self._replicas if not replica.gone]
 
     async def run(self) -> None:
-        """The task. Failures are logged, and the replicas dropped: they come again."""
+        """The task. On failure it logs the error and drops the replicas, which will reconnect."""
         try:
             await self._run()
         except (SnapshotError, OSError) as failed:
@@ -73,7 +73,7 @@ class Transfer:
             self._settle()
 
     async def _run(self) -> None:
-        self._replicas = self._side.alike(self._left())  # others wait for the next
+        self._replicas = self._side.alike(self._left())  # the others wait for the next transfer
         if not self._replicas:
             return
         directory = self._directory
@@ -133,7 +133,7 @@ class Transfer:
             self._side.finish(replica, starts_on_ack=False)
 
     async def _send(self, data: bytes) -> None:
-        """Gives all the next bytes, and waits until every socket has taken them."""
+        """Sends the next bytes to all replicas and waits until every socket has accepted them."""
         for replica in self._left():
             replica.session.transport.send(data)
         self._settle()
