@@ -1,12 +1,12 @@
-"""Keys on their way to another node: until its answer has come they must not change here.
+"""Keys in flight to another node: they must not change here until that node has replied.
 
-While a key is in flight, reads of it are served and requests that would write it wait where they are, to be
-run again, through all gates, once it has landed: then it is gone, and the client is sent after it, or it has
-stayed. So no write is lost and none is done twice. In a cluster the slots concerned leave the dispatcher's
-fast path (`Slots`), so that nobody else pays for it; a server without slots of its own leaves it for writes.
+While a key is in flight, reads are served and writes to it wait. The writes run again, through all gates,
+once the key has landed: either it is gone and the client is redirected, or it has stayed. So no write is lost
+or applied twice. In a cluster, only the affected slots leave the dispatcher's fast path (`Slots`), so other
+slots pay nothing; on a standalone server, all writes leave it.
 
-Some changes pass no gate: a key's time ends, a database is emptied, a client that waited for another key
-gets what it moves to this one. They are noticed and noted (`changed`), and the key is sent again.
+Some changes pass no gate: a key expires, a database is flushed, or a client that was blocked on another key
+moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
 """
 
 from __future__ import annotations
@@ -31,22 +31,22 @@ Watcher = Callable[[list[Change]], None]
 
 
 class Slots(Protocol):
-    """Who keeps requests for a slot off the fast path."""
+    """Keeps requests for a slot off the fast path."""
 
     def hold(self, slot: int) -> None: ...
     def free(self, slot: int) -> None: ...
 
 
 class WritesHeld:
-    """The slots of a server without a cluster, where a request may have keys of several: while any is held,
-    all writes take the full path.
+    """`Slots` for a standalone server, where a request may have keys of several slots: while any slot is
+    held, all writes take the full path.
     """
 
     def __init__(self, guards: Guards) -> None:
         self._guards = guards
         self._held = 0
 
-    def hold(self, slot: int) -> None:  # noqa: ARG002  all are as one
+    def hold(self, slot: int) -> None:  # noqa: ARG002  all slots are treated alike
         self._held += 1
         self._guards.set(Guard.IN_FLIGHT, True)
 
@@ -56,15 +56,15 @@ class WritesHeld:
 
 
 class KeysInFlight:
-    """All of a node. `changed` are those that are not any more what was sent."""
+    """All of a node's keys in flight. `changed` holds the keys that were modified after they were sent."""
 
     def __init__(self, clients: Clients, watchers: list[Watcher], slots: Slots) -> None:
-        """`watchers` are those of server/propagation.py; we are among them only while something flies."""
+        """`watchers` is the list from server/propagation.py; we are in it only while a key is in flight."""
         self._clients = clients
         self._watchers = watchers
         self._slots = slots
         self._held: Counter[int] = Counter()
-        self._waiting: dict[DatabaseKey, list[Session]] = {}  # of each key in flight
+        self._waiting: dict[DatabaseKey, list[Session]] = {}  # the clients waiting for each key in flight
         self.changed: set[DatabaseKey] = set()
 
     def __contains__(self, key: DatabaseKey) -> bool:
@@ -74,7 +74,7 @@ class KeysInFlight:
         return len(self._waiting)
 
     def depart(self, db_index: int, keys: Iterable[bytes]) -> None:
-        """None of the keys is in flight yet: the gate has seen to that."""
+        """Marks the keys as in flight. The gate has ensured that none of them is in flight already."""
         if not self._waiting:
             self._watchers.append(self._noticed)
         for key in keys:
@@ -86,7 +86,7 @@ class KeysInFlight:
                 self._slots.hold(slot)
 
     def land(self, db_index: int, key: bytes) -> None:
-        """The key is free again; whoever waited for it goes on at the turn's end."""
+        """Releases the key; clients that waited for it resume at the end of the turn."""
         waiting = self._waiting.pop((db_index, key))
         self.changed.discard((db_index, key))
         slot = key_slot(key)
@@ -101,13 +101,13 @@ class KeysInFlight:
             session.transport.resume()
 
     def hindrance(self, session: Session, command: Command, argv: list[bytes]) -> Block | None:
-        """What a request that would write a key in flight gets: it waits, and is run again."""
+        """A Block if the request would write a key in flight: it waits, and is then run again."""
         if not self._waiting or not command.has_keys or command.flags & Flag.READONLY:
             return None
         try:
             keys = command.keys_of(argv)
         except ValueError:
-            return None  # the handler has the words for what is wrong with the request
+            return None  # the handler reports what is wrong with the request
         index = session.call.db.index
         for position, flags in keys:
             waiting = self._waiting.get((index, argv[position]))

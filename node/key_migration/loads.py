@@ -1,9 +1,9 @@
-"""RESTORE of a big payload: its client is blocked while the value is made in slices, then the command runs
-again, through every gate, and finds the value ready. Whatever has happened meanwhile (the key was made by
-somebody else, the slot went away) is seen as if the command had come only now.
+"""RESTORE of a big payload: the client is blocked while the value is built in slices. Then the command runs
+again, through every gate, and finds the value ready. It sees everything that happened meanwhile (another
+client created the key, the slot moved away), as if it had only just arrived.
 
-Replicas and the append-only file are told a payload that every server reads, not one of a newer version: a
-replica that cannot read it would go on without the key.
+Replicas and the append-only file get a payload that every server can read, never one of a newer version: a
+replica that cannot read it would continue without the key.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ COMMANDS = frozenset((b"RESTORE", b"RESTORE-ASKING"))
 
 
 class Loaded(NamedTuple):
-    """A value, and a payload of it that every server reads, without the deadlines of a hash's fields."""
+    """A value, and a payload of it that every server can read (without a hash's field deadlines)."""
 
     value: Value
     payload: bytes
 
 
 class _Load:
-    """A value in the making; `outcome` once it is made, or what is wrong with it."""
+    """A value that is being built; `outcome` is the result or the error, once it is done."""
 
     __slots__ = ("outcome", "payload", "scope")
 
@@ -60,7 +60,7 @@ class Loads:
         self._clients = clients
         self._settle = settle
         self._nursery: trio.Nursery | None = None
-        self._made: dict[int, _Load] = {}  # by session: for the time until its command runs again
+        self._made: dict[int, _Load] = {}  # by session id; kept until its command runs again
 
     @property
     def _relaxed(self) -> bool:
@@ -72,7 +72,7 @@ class Loads:
             await trio.sleep_forever()
 
     def load(self, call: Call, payload: bytes, may_wait: bool) -> Loaded | Block:
-        """The value of a DUMP payload, or the block of a client that has to wait for it.
+        """The value of a DUMP payload, or a Block if the client has to wait for it.
 
         Raises RdbError.
         """
@@ -91,7 +91,7 @@ class Loads:
         return block
 
     async def prepare(self, session: Session, argv: list[bytes]) -> None:
-        """For who runs commands in a task of their own: makes the value that a RESTORE will ask for next."""
+        """Builds the value of a RESTORE in advance, for callers that run commands in their own task."""
         if argv[0].upper() in COMMANDS and len(argv) > 3:
             load = _Load(argv[3])
             load.outcome = await self._outcome(argv[3], session.call.db.limits)
@@ -106,7 +106,7 @@ class Loads:
             self._clients.end_block(session)
             session.transport.resume()
             self._settle()
-            self._made.pop(session.id, None)  # unless the command has: it may have been refused
+            self._made.pop(session.id, None)  # still there if a gate refused the command
 
     async def _outcome(self, payload: bytes, limits: Limits) -> Loaded | RdbError:
         try:

@@ -1,4 +1,4 @@
-"""RESTORE, where its handler in the engine does not read the payload itself, or the use of keys is noted."""
+"""RESTORE in the cases where the engine's handler leaves the payload to Python, or key access is tracked."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from node.session.session import Block
 
 
 class Restoring:
-    """Runs such a command in place of its handler, `func`. That says when it needs the value."""
+    """Wraps the command's handler, `func`, which signals when it needs the value to be loaded."""
 
     __slots__ = ("_accesses", "_blocking", "_loads", "func")
 

@@ -1,13 +1,12 @@
-"""MIGRATE: keys go to another server and are deleted here, each when the other has said that it has it.
+"""MIGRATE: sends keys to another server, and deletes each one here once that server has confirmed it.
 
-Redis does this while everything else waits. Here the client that asked is blocked, its keys are in flight
-(`node.key_migration.flight`), and a task of its own talks to the target: payloads are made in slices, batches
-of keys are pipelined, the next one on its way while the answers to the last come in. An answer lands its keys
-one by one, so whenever either side dies, a key is here, or there, or in the moment between two answers on
-both; never on neither.
+Redis blocks the whole server for this. Here only the calling client is blocked, its keys are in flight
+(`node.key_migration.flight`), and a separate task talks to the target. Payloads are built in slices, and
+batches of keys are pipelined: the next batch is sent while the replies to the last one arrive. Each key lands
+only after its own reply. So if either side dies, a key is here, or there, or briefly on both, but never lost.
 
-A connection that breaks before the first answer is replaced once, since a cached one may have been closed by
-the other side; what was refused stays here, and the first refusal is the reply.
+A connection that breaks before the first reply is replaced once, since the other side may have closed a
+cached one. Keys that the target refuses stay here, and the first refusal becomes the reply.
 
 Source: https://redis.io/commands/migrate/; the texts of errors are those of Redis 7.2.
 """
@@ -70,7 +69,7 @@ class Order(NamedTuple):
 
 
 class _Job:
-    """An order on its way. `left` are the keys whose answer has not come, `refusal` is the reply if any."""
+    """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
 
     __slots__ = ("answered", "db", "field_expiry", "keys", "order", "refusal", "restless")
 
@@ -78,8 +77,8 @@ class _Job:
         self.order = order
         self.db = db
         self.keys = dict.fromkeys(keys)  # in flight
-        self.field_expiry = FieldExpiry.REDIS  # what the target reads
-        self.answered = False  # whether the target has said anything about a key
+        self.field_expiry = FieldExpiry.REDIS  # the format that the target reads
+        self.answered = False  # whether the target has replied about any key
         self.refusal: bytes | None = None
         self.restless: dict[bytes, None] = {}  # changed after they were sent
 
@@ -103,7 +102,7 @@ class Moving:
         is_replica: Callable[[], bool],
         in_cluster: bool,
     ) -> None:
-        """`apply_removed` is apply_expired of server/propagation.py: keys went outside a command."""
+        """`apply_removed` is apply_expired of server/propagation.py, for keys deleted outside a command."""
         self._clock = clock
         self._clients = clients
         self._changes = changes
@@ -123,7 +122,7 @@ class Moving:
                 await self.targets.drop_idle()
 
     def begin(self, call: Call, order: Order, may_wait: bool) -> Block | bytes:
-        """The reply to MIGRATE when no key is here, else the block of its client. Raises CommandError."""
+        """Starts a MIGRATE and returns its Block, or NOKEY if no key exists. Raises CommandError."""
         db = call.db
         here = [
             key for key in dict.fromkeys(order.keys) if db.read(key, key_slot(key), call.now_ms) is not None
@@ -149,7 +148,7 @@ class Moving:
         self._settle()
 
     async def _attempts(self, job: _Job) -> bytes:
-        """Sends everything; the reply to the client."""
+        """Sends all keys; returns the reply to the client."""
         order = job.order
         may_retry = True
         while True:
@@ -196,7 +195,7 @@ class Moving:
         job.refusal = job.refusal or _RESTLESS
 
     async def _introduce(self, job: _Job, target: Target) -> bool:
-        """AUTH and SELECT, as far as they are needed; whether the target is content."""
+        """Sends AUTH and SELECT if needed; returns whether the target accepted them."""
         order = job.order
         requests: list[list[bytes]] = []
         if order.auth:
@@ -211,12 +210,12 @@ class Moving:
         return job.refusal is None
 
     async def _learn(self, job: _Job, target: Target) -> None:
-        """What the target reads, if a value among the keys is not written alike for all."""
+        """Asks which format the target reads, if the encoding of any of the values depends on that."""
         if any(self._is_peculiar(job.db, key) for key in job.keys):
             job.field_expiry = await target.field_expiry(job.timeout_s)
 
     def _is_peculiar(self, db: Database, key: bytes) -> bool:
-        """Whether it is a stream, or a hash whose fields have deadlines."""
+        """Whether the key is a stream, or a hash with field deadlines."""
         return key in db.field_deadlines.at or isinstance(
             db.peek(key, key_slot(key), self._clock.now_ms), Stream
         )
@@ -232,8 +231,8 @@ class Moving:
     # Sending
 
     async def _batch(self, job: _Job, keys: deque[bytes], replace: bool) -> tuple[list[bytes], list[bytes]]:
-        """Takes some of `keys`: those that are still here, and the bytes that send them, some hundred
-        kilobytes unless one value is bigger.
+        """Takes a batch from `keys`. Returns the keys that still exist and their requests: a few hundred
+        kilobytes, unless a single value is bigger.
         """
         batch: list[bytes] = []
         pieces: list[bytes] = []
@@ -248,7 +247,7 @@ class Moving:
         return batch, _joined(pieces)
 
     async def _request(self, job: _Job, key: bytes, replace: bool) -> list[bytes]:
-        """RESTORE of a key in pieces; nothing when its time is over or it was deleted."""
+        """The RESTORE request for a key, in pieces; empty if the key has expired or was deleted."""
         db = job.db
         slot = key_slot(key)
         payload: list[bytes] | None = None
@@ -275,7 +274,7 @@ class Moving:
         return [head, *payload, b"\r\n$7\r\nREPLACE\r\n" if replace else b"\r\n"]
 
     async def _payload(self, job: _Job, key: bytes, value: Value) -> list[bytes] | None:
-        """None when the value has changed while the payload was made."""
+        """The value's payload, or None if the value changed while the payload was being built."""
         place = (job.db.index, key)
         try:
             payload = await in_slices(dump_slices(value, job.field_expiry))
@@ -308,7 +307,7 @@ class Moving:
         if not keys:
             return
         db, changes = job.db, self._changes
-        if self._is_replica():  # since a moment ago: the keys are the new primary's
+        if self._is_replica():  # demoted meanwhile: the keys belong to the new primary
             job.refusal = job.refusal or _NOT_OURS
             return
         removed: list[bytes] = []
@@ -327,7 +326,7 @@ class Moving:
 
 
 def _joined(pieces: list[bytes]) -> list[bytes]:
-    """Small pieces as one; a big value's stay as they are."""
+    """Joins small pieces; the large pieces of a big value stay separate."""
     joined: list[bytes] = []
     gathered: list[bytes] = []
     for piece in pieces:

@@ -1,4 +1,4 @@
-"""Long work in slices of a turn: between two of them trio's other tasks run, reactor and bus first."""
+"""Runs long work in time slices; between them trio's other tasks run, above all the reactor and the bus."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 async def in_slices(steps: Steps[T], slice_s: float = SLICE_S) -> T:
-    """Runs `steps` to their end and gives their result. What they raise is raised."""
+    """Runs `steps` to the end and returns the result. Exceptions propagate."""
     while True:
         end_s = time.monotonic() + slice_s
         try:

@@ -1,8 +1,8 @@
-"""Connections to the nodes that keys are moved to, kept for a while: a reshard is thousands of MIGRATEs.
+"""A cache of connections to the targets of MIGRATE, since a reshard takes thousands of MIGRATEs.
 
-Two that go to one node at the same time have a connection each. One that nobody has used for 10 s is closed,
-and above 64 the one that has been idle longest makes room. What was selected on a connection is remembered,
-so that SELECT is sent only when it must be.
+Concurrent MIGRATEs to one node each get their own connection. A connection is closed after 10 s idle; above
+64 connections, the one that has been idle longest is closed. Each connection remembers its selected database,
+so that SELECT is sent only when needed.
 
 Source: https://redis.io/commands/migrate/; figures of Redis 7.2.
 """
@@ -31,7 +31,7 @@ Address = tuple[str, int]
 
 
 class WriteFailed(Exception):  # noqa: N818  the name says what happened
-    """What was to be sent could not be; `timed_out` when the peer did not take it in time."""
+    """Sending failed; `timed_out` is true if the peer did not read the data in time."""
 
     def __init__(self, timed_out: bool) -> None:
         super().__init__()
@@ -39,12 +39,13 @@ class WriteFailed(Exception):  # noqa: N818  the name says what happened
 
 
 class ReadFailed(WriteFailed):
-    """No answer, or no whole one."""
+    """No reply, or an incomplete one."""
 
 
 def field_expiry_of(hello: Reply) -> FieldExpiry:
-    """By HELLO's reply. Valkey may say that it is Redis 7.2 (extended-redis-compatibility), which has no such
-    hashes. Who may not ask, or asks an old server, is told nothing.
+    """The format that a server reads, from its HELLO reply. Valkey may claim to be Redis 7.2
+    (extended-redis-compatibility), which has no field deadlines. If HELLO is denied or the server is too old
+    for it, the default applies.
     """
     if not isinstance(hello, list):
         return FieldExpiry.REDIS
@@ -58,7 +59,7 @@ def field_expiry_of(hello: Reply) -> FieldExpiry:
 
 
 class Target:
-    """One connection. Each wait, for room to send or for a reply, ends after the time-out given."""
+    """One connection. The given time-out applies to each single wait, for a send or for a reply."""
 
     def __init__(self, address: Address, stream: BufferedStream) -> None:
         self.address = address
@@ -93,7 +94,7 @@ class Target:
         return reply
 
     async def field_expiry(self, timeout_s: float) -> FieldExpiry:
-        """What the server reads; asked once, when it owes no reply.
+        """The format that the server reads. Asks only once; no reply may be outstanding.
 
         Raises WriteFailed, ReadFailed.
         """
@@ -103,7 +104,7 @@ class Target:
         return self._field_expiry
 
     def cut(self) -> None:
-        """Ends it from outside: its user gets WriteFailed or ReadFailed."""
+        """Breaks the connection from outside: its user gets WriteFailed or ReadFailed."""
         self._stream.cut()
 
     async def aclose(self) -> None:
@@ -125,7 +126,7 @@ class Targets:
         self._now_s = now_s
         self.may_reach = may_reach
         self._tls = tls
-        self._idle: list[Target] = []  # the one used last stands last
+        self._idle: list[Target] = []  # most recently used last
         self._used: set[Target] = set()
 
     @property
@@ -133,7 +134,7 @@ class Targets:
         return len(self._idle) + len(self._used)
 
     async def take(self, address: Address, timeout_s: float) -> Target:
-        """A connection for one user; it is given back or dropped afterwards. Raises ConnectError."""
+        """A connection for exclusive use; give it back or drop it afterwards. Raises ConnectError."""
         if not self.may_reach(*address):
             raise ConnectError("{}:{}".format(*address), "cut off by DEBUG FAULT")
         for at in reversed(range(len(self._idle))):
@@ -157,18 +158,18 @@ class Targets:
         self._idle.append(target)
 
     async def drop(self, target: Target) -> None:
-        """Closes one that is in use, or that was taken from those that are idle."""
+        """Closes a connection that is in use, or was removed from the idle list."""
         self._used.discard(target)
         await target.aclose()
 
     def cut_off(self) -> None:
-        """Ends all connections that may not be any more (`may_reach`)."""
+        """Breaks all connections that `may_reach` no longer allows."""
         for target in (*self._idle, *self._used):
             if not self.may_reach(*target.address):
                 target.cut()
 
     async def drop_idle(self, older_than_s: float = IDLE_MAX_S) -> None:
-        """Closes those that have been idle for so long."""
+        """Closes the connections that have been idle for `older_than_s`."""
         now_s = self._now_s()
         old = [target for target in self._idle if now_s - target.idle_since_s >= older_than_s]
         self._idle = [target for target in self._idle if target not in old]

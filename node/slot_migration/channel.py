@@ -1,4 +1,4 @@
-"""A client's connection as one channel of a migration: written and heard like a link that we had opened."""
+"""Wraps a client's connection as a migration channel, to be used like a link that we opened ourselves."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import trio
 from node.resp.stream import ConnectionLost
 from node.session.session import Session
 
-AHEAD_BYTES = 1 << 20  # unsent, before a sender has to wait
+AHEAD_BYTES = 1 << 20  # a sender waits while more than this is unsent
 
 
 class Channel:
-    """From now on all that the client says comes here. `settle` has what is queued sent."""
+    """Receives all further requests of the client. `settle` flushes the queued output."""
 
     def __init__(self, session: Session, settle: Callable[[], None]) -> None:
         self._session: Session | None = session
@@ -43,7 +43,7 @@ class Channel:
         return self._session
 
     async def hear(self) -> list[list[bytes]]:
-        """What it has said since the last time, at least one request. Raises ConnectionLost."""
+        """Waits for requests and returns all that arrived since the last call. Raises ConnectionLost."""
         while not self._heard:
             self._open()
             await self._changed.wait()
@@ -72,7 +72,7 @@ class Channel:
             self._session.transport.close(after_output=False)
 
     async def aclose(self) -> None:
-        """Ends it behind what is still to be sent."""
+        """Closes the connection once the pending output is sent."""
         if self._session is not None:
             self._session.transport.close(after_output=True)
             self._settle()

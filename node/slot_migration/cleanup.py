@@ -1,8 +1,8 @@
-"""Keys of slots that other nodes own now: out of sight at once, deleted little by little.
+"""Keys of slots that other nodes now own: hidden at once, deleted incrementally.
 
-The slot's tables are lifted out of the databases, so no command finds its keys and none is counted. What is
-left to do costs some time a key: letting go of its value, telling replicas and the AOF. A slot that is to
-come back before that is done is finished first (`finish`): a DEL told late would delete the new key.
+The slot's tables are removed from the databases, so no command finds or counts its keys. The remaining work
+takes time per key: freeing the value, and propagating the DEL to replicas and the AOF. If a slot comes back
+before that is done, its cleanup is completed first (`finish`), because a late DEL would delete the new key.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ Lifted = list[tuple[Database, Partition]]
 
 
 class SlotCleanup:
-    """`propagate` is of server/propagation.py; `wanted` is set when there is work."""
+    """`propagate` comes from server/propagation.py; `wanted` is set when there is work."""
 
     def __init__(self, databases: list[Database], propagate: Callable[[int, list[bytes]], None]) -> None:
         self._databases = databases
         self._propagate = propagate
         self._slots: dict[int, Lifted] = {}
-        self._keys: list[bytes] = []  # of the table that is being worked on
+        self._keys: list[bytes] = []  # the remaining keys of `_partition`
         self._partition: Partition | None = None
         self.wanted = trio.Event()
         self.count = 0
 
     def take(self, slots: Iterable[int]) -> int:
-        """Lifts slots out; how many keys they have."""
+        """Removes the slots from the databases; returns how many keys they have."""
         slots = list(slots)
         taken = 0
         lifted: dict[int, Lifted] = {}
@@ -61,17 +61,17 @@ class SlotCleanup:
                 self._delete_some(slot)
 
     def drop(self) -> None:
-        """The whole data set has been replaced: nothing here is of it."""
+        """Discards all pending work, because the whole data set has been replaced."""
         self._slots.clear()
         self._partition = None
         self.count = 0
 
     def abandon(self) -> None:
-        """The node makes no stream any more: what is left goes in silence."""
+        """Drops the remaining keys without propagating, because the node no longer produces a stream."""
         self.drop()
 
     def work(self, slice_s: float) -> bool:
-        """Deletes for about `slice_s`; whether some is left."""
+        """Deletes keys for about `slice_s`; returns whether any are left."""
         end_s = time.monotonic() + slice_s
         while self._slots and time.monotonic() < end_s:
             self._delete_some(next(iter(self._slots)))

@@ -1,44 +1,45 @@
-"""The source's side of a migration: a snapshot, what changes since, and the hand-over.
+"""The source's side of a migration: a snapshot, the changes after it, and the hand-over.
 
     CONNECTING → AUTHENTICATING → ESTABLISHING → WAITING_TO_SNAPSHOT → SNAPSHOTTING → STREAMING
     → WAITING_TO_PAUSE ⇄ PAUSED → GRANTED → SUCCESS            GRANTED → WAITING_TO_PAUSE (declined)
     any of them → FAILED, CANCELLED
 
-*Snapshot.* At one moment between two commands a child is forked that writes the slots' keys as commands to a
-pipe (few keys are written in line), and from that moment changes to the slots are gathered; they follow the
-snapshot. One snapshot is made at a time.
+*Snapshot.* Between two commands, a child is forked that writes the slots' keys as commands to a pipe (a small
+number of keys is written inline). From that moment, changes to the slots are buffered; they follow the
+snapshot. Only one snapshot is made at a time.
 
-*Convergence.* A probe goes down the link and comes back when all before it has been applied: its time is
-that a pause would last. When that is short enough (5 % of slot-migration-max-pause), or does not get
-shorter, writers to the slots are held back and PAUSED is sent. If the target does not ask for the slots in
-time, the writers go on, the target is told RESUMED, and there will be another pause: the intervals between
-pauses get shorter each time. While writers are held, the rest shrinks and nothing is added to it, so a
-client that writes as fast as it can is slowed down until the rest fits into one pause.
+*Convergence.* The source sends a probe, which the target echoes once it has applied everything before it. The
+round trip shows how long a pause would last. When it is short enough (5 % of slot-migration-max-pause), or
+stops shrinking, writes to the slots are paused and PAUSED is sent. If the target does not ask for the slots
+in time, writes resume, RESUMED is sent, and another pause follows, after a shorter interval each time. During
+a pause the target's lag only shrinks. So a client that writes at full speed is slowed down until the lag fits
+into one pause.
 
-*Hand-over.* The grant is the point of no return: with it in the target's hands, only one of the two may
-accept a write. It is good for `good_ms` after the target's request, which came before the grant; so
-`good_ms` after the grant was sent, by our clock, the target has either taken the slots or never will, on
-this grant. Reads wait from now on, too. What can happen:
+*Hand-over.* The grant is the point of no return: once the target has it, only one of the two nodes may accept
+a write. It is valid for `good_ms` after the target's request, which preceded it. So `good_ms` after the grant
+was sent, by our clock, the target has either taken the slots or never will on this grant. From the grant on,
+reads wait too. The possible outcomes:
 
-- We hear of the target's claim (the usual 5 ms): success, clients get MOVED.
-- The target says DECLINED: it has not and will not. Writers go on; another pause follows.
-- The link breaks, or the target says nothing. The slots stay closed, since it may have taken them. Once the
-  grant is over we ask the target itself, by a new connection, whose the slots are: its answer is true, for
-  it cannot change its mind any more. If they are ours, the migration has failed and writers go on.
-- The target does not answer: it died, or there is a partition. If it took the slots, it tells every node it
-  reaches; we hear of it by its claim or by an UPDATE. When the cluster's majority has found that it failed,
-  and twice the node time-out has passed (its replica may have been elected and claims the slots: it got
-  FINISH before the target took them), and a majority has answered us with nobody knowing better, nobody
-  acknowledges writes for the target: alone behind a partition it never began to
-  (`node.slot_migration.importing`). We go on, with a claim above any that it may have made alone. If we are
-  the ones behind the partition, the cluster is down for us, and we never get so far.
-- We die. Our replicas have all the data. If the target took the slots, voters know its greater claim and
-  our replica learns it; if it did not, it fails with the link. When we come back we hear of the claim
+- We learn of the target's claim (usually within 5 ms): success, and clients get MOVED.
+- The target sends DECLINED: it has not taken the slots and will not. Writes resume; another pause follows.
+- The link breaks, or the target is silent. The slots stay closed, since it may have taken them. Once the
+  grant has expired, we ask the target on a new connection who owns the slots. Its answer is final, because it
+  can no longer use the grant. If the slots are ours, the migration has failed and writes resume.
+- The target does not answer: it died, or there is a partition. If it took the slots, it announces that to
+  every node it reaches, and we learn of it from its claim or an UPDATE. Otherwise we wait for three things.
+  The cluster's majority must have marked it as failed. Twice the node time-out must have passed: its replica
+  got FINISH before the target took the slots, and may be elected and claim them. And a majority must have
+  answered us, none knowing of a newer owner. Then no node acknowledges writes in the target's place, and a
+  target alone behind a partition never started to (`node.slot_migration.importing`). We resume, with a claim
+  higher than any it may have made alone. If we are the ones cut off, the cluster is down for us, and we never
+  get this far.
+- We die. Our replicas have all the data. If the target took the slots, the voters know its higher claim and
+  our replica learns it; if not, the import fails when the link breaks. After a restart we learn of the claim
   before we serve (`gossip.confirmation`).
 
-A target of Valkey's has no probes, rounds or DECLINED, and its grant does not end: the pause is begun when
-no more than slot-migration-max-failover-repl-bytes are unsent, one that takes too long ends the migration,
-and the question whose the slots are waits for two seconds.
+A Valkey target has no probes, rounds or DECLINED, and its grant does not expire. The pause starts when at
+most slot-migration-max-failover-repl-bytes are unsent, and a pause that takes too long ends the migration. We
+wait two seconds before we ask such a target who owns the slots.
 
 Source: src/cluster_migrateslots.c of Valkey 9, for the protocol and the texts of failures.
 """
@@ -68,20 +69,20 @@ CONNECT_TIMEOUT_S = 5.0
 SEND_BYTES = 256 * 1024
 PROBE_S = 0.05
 PROBES_MAX = 100
-SOON_SHARE = 0.05  # of the longest pause: a probe that is back so soon is not followed by another
-GAIN = 0.8  # how much shorter a probe must be than the last for waiting to be worth it
+SOON_SHARE = 0.05  # of the maximum pause: a probe that returns this fast is the last one
+GAIN = 0.8  # probing continues only while each round trip is at most this fraction of the last
 RETRY_S = 0.05  # between two pauses, halved each time
 RETRY_MIN_S = 0.005
-TURNS_BETWEEN = 3  # however busy the machine is, clients get these
+TURNS_BETWEEN = 3  # turns that clients get between two pauses, however busy the machine is
 PAUSES_MAX = 500
-ASK_SHARE = 0.6  # of the longest pause, for the target to ask; the rest is for it to take over
+ASK_SHARE = 0.6  # of the maximum pause, for the target to ask; the rest is for it to take over
 GOOD_MS_MIN = 20
 FOREIGN_GRANT_MS = 2000
 ASK_S = 0.2
 
 
 class Link(Protocol):
-    """What leads to the target. All three raise LinkError, or have it raised."""
+    """The connection to the target. All three methods raise LinkError, or cause it to be raised."""
 
     async def send(self, data: bytes, /) -> None: ...
     async def aclose(self) -> None: ...
@@ -92,18 +93,18 @@ Task = Callable[[Link], Awaitable[None]]
 
 
 class Failed(Exception):  # noqa: N818  the name says what happened
-    """The migration cannot go on; the text is for the operator."""
+    """The migration cannot continue; the message is for the operator."""
 
 
 async def send_in_time(link: Link, data: bytes, timeout_s: float) -> None:
-    """Raises Failed when the other end stands still with its connection open, and LinkError."""
+    """Raises Failed if the other end stops reading but keeps the connection open. Raises LinkError."""
     with trio.move_on_after(timeout_s):
         return await link.send(data)
     raise Failed("The other node did not read in time")
 
 
 class Snapshot(Protocol):
-    """What `Surroundings.snapshot` gives: the commands in pieces, an empty one behind the last."""
+    """The result of `Surroundings.snapshot`: the commands in pieces, with an empty piece at the end."""
 
     key_count: int
 
@@ -154,7 +155,7 @@ class Export:
         self._peer_is_ours = False
         self._round = 0
         self._echo = 0
-        self._closed_ms = 0.0  # when writers were held back, of the present pause
+        self._closed_ms = 0.0  # when the current pause started
         self._granted_ms = 0.0
         self._good_ms = 0.0
         self._failure: Failed | LinkError | None = None
@@ -165,13 +166,13 @@ class Export:
 
     @property
     def unsent_bytes(self) -> int:
-        """Changes that wait to be sent."""
+        """The size of the changes waiting to be sent."""
         return self._held_bytes + self._queued_bytes
 
-    # What the node tells us
+    # Calls from the node
 
     def feed(self, data: bytes) -> None:
-        """A change to our slots, encoded."""
+        """Queues an encoded change to the migrating slots."""
         if self._held_back is not None:
             self._held_back.append(data)
             self._held_bytes += len(data)
@@ -188,7 +189,7 @@ class Export:
             self._check_limit(self._queued_bytes)
 
     def _check_limit(self, size: int) -> None:
-        """client-output-buffer-limit, as for a replica."""
+        """Enforces client-output-buffer-limit, as for a replica."""
         limit = self._node.buffer_limit()
         if limit.soft_bytes and size > limit.soft_bytes:
             self._soft_since_ms = self._soft_since_ms or self._node.now_ms()
@@ -199,7 +200,7 @@ class Export:
             self.end(State.FAILED, "The client output buffer limit for replicas was exceeded")
 
     def taken_over(self) -> None:
-        """The cluster says that the slots are the target's now."""
+        """Called when the cluster shows the target as the slots' owner."""
         if self.job.ended:
             return
         if self._closed_ms:
@@ -207,12 +208,12 @@ class Export:
         self.end(State.SUCCESS)
 
     def cut_off(self) -> None:
-        """The link to the target breaks."""
+        """Breaks the link to the target."""
         if self._link is not None:
             self._link.cut()
 
     def end(self, state: State, message: str = "") -> None:
-        """The last state; writers go on, to wherever the slots are."""
+        """Enters a final state. Paused clients resume, and are redirected if the slots have moved."""
         if self.job.ended:
             return
         self._closed_ms = 0.0
@@ -224,7 +225,7 @@ class Export:
             self._scope.cancel()
 
     def _to(self, state: State) -> None:
-        """Raises Failed when the migration has ended meanwhile, which says why."""
+        """Moves to `state`. Raises Failed, with the job's message, if the migration has ended meanwhile."""
         if self.job.ended:
             raise Failed(self.job.message)
         self.job.move(state)
@@ -255,7 +256,7 @@ class Export:
             raise self._failure
 
     async def _open(self) -> Link:
-        """The link, once the target is ready for the snapshot."""
+        """Returns the link, once the target is ready for the snapshot."""
         stream = self._link = await self._connect()
         await self._authenticate(stream)
         await self._establish(stream)
@@ -271,8 +272,8 @@ class Export:
         return stream
 
     async def _until_failure(self, task: Task, link: Link, scope: trio.CancelScope) -> None:
-        """Runs one of several tasks; the first that fails says why, and ends the others. So does the one that
-        sends, which ends when all that was to be said has been sent.
+        """Runs one of several tasks. The first to fail records its error and cancels the others. The sending
+        task also cancels the others when it has sent everything.
         """
         try:
             await task(link)
@@ -362,7 +363,7 @@ class Export:
         self._node.stats.slot_export_bytes += size
 
     async def _read(self, _link: Link) -> None:
-        """What the target says."""
+        """Reads and handles the target's messages."""
         while True:
             for words in await self._hear():
                 if len(words) < 3 or words[0].upper() != b"CLUSTER" or words[1].upper() != b"SYNCSLOTS":
@@ -371,7 +372,7 @@ class Export:
                 self._heard(words[2].upper(), words[3:])
 
     async def _watch_target(self, _link: Link) -> None:
-        """Each second: our sign of life, and whether the target's is missing."""
+        """Every second: sends our keep-alive, and checks the target for a time-out."""
         while not self.job.ended:
             await trio.sleep(1)
             if self.job.state is State.GRANTED or self.job.ended:
@@ -384,7 +385,7 @@ class Export:
     def _give_sign(self) -> None:
         self._queue_up(protocol.message(b"ACK"))
 
-    # What the target says
+    # The target's messages
 
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
         self.job.acked_ms = self.job.clock()
@@ -408,14 +409,14 @@ class Export:
 
     def _failover_requested(self, rest: list[bytes]) -> None:
         if rest and rest[0] != b"%d" % self._round:
-            return  # of a pause that was given up
+            return  # a request for a pause that was abandoned
         if self.job.state is not State.PAUSED:
             if not self._peer_is_ours:
                 raise Failed("Unpaused before failover completed")
             return
         left_ms = self._closed_ms + self._node.max_pause_ms() - self._node.now_ms()
         if self._closed_ms + self._ask_within_ms() < self._node.now_ms():
-            return  # the hand-over's task is about to give this pause up
+            return  # the hand-over task is about to abandon this pause
         if self._peer_is_ours:
             good_ms = max(left_ms, GOOD_MS_MIN)
             limits = [b"%d" % self._round, b"%d" % good_ms, b"%d" % self._node.config_epoch()]
@@ -468,7 +469,7 @@ class Export:
                 await self._moved.wait()
 
     async def _catch_up(self) -> None:
-        """Until a probe is back soon enough, or comes back no sooner than the one before."""
+        """Sends probes until one returns fast enough, or hardly faster than the one before."""
         last_ms = math.inf
         for number in range(1, PROBES_MAX):
             sent_ms = self._node.now_ms()
@@ -483,7 +484,7 @@ class Export:
             await trio.sleep(max(0.0, PROBE_S - took_ms / 1000))
 
     async def _drain(self) -> None:
-        """Until little enough is unsent."""
+        """Waits until few enough bytes are unsent."""
         while self._queued_bytes > self._node.unsent_max_bytes() and not self.job.ended:
             await trio.sleep(PROBE_S / 10)
 
@@ -498,11 +499,11 @@ class Export:
         self._to(State.PAUSED)
 
     def _ask_within_ms(self) -> float:
-        """How much of a pause the target has to ask for the slots."""
+        """How long into a pause the target may ask for the slots."""
         return self._node.max_pause_ms() * (ASK_SHARE if self._peer_is_ours else 1)
 
     def _resume(self) -> None:
-        """Gives the pause up."""
+        """Abandons the pause."""
         self.job.longest_pause_ms = max(self.job.longest_pause_ms, self._node.now_ms() - self._closed_ms)
         self._queue_up(protocol.message(b"RESUMED", b"%d" % self._round))
         self._to(State.WAITING_TO_PAUSE)
@@ -511,7 +512,7 @@ class Export:
         self._node.release(self.job.slots)
 
     async def _granted(self) -> None:
-        """From the grant to the target's claim, its refusal, or silence."""
+        """After the grant: waits for the target's claim, its refusal, or a time-out."""
         wait_s = (self._good_ms + self._node.max_pause_ms()) / 1000
         await self._until(lambda: self.job.state is not State.GRANTED, wait_s)
         if self.job.state is State.GRANTED:
@@ -530,7 +531,7 @@ class Export:
             )
 
     async def _find_out(self) -> None:
-        """Whose the slots are, when the target had the grant and does not say."""
+        """Finds out who owns the slots, when the target got the grant and has not responded."""
         left_ms = self._granted_ms + self._good_ms - self._node.now_ms()
         await self._until(lambda: False, max(0.0, left_ms) / 1000)
         while not self.job.ended:
@@ -542,5 +543,5 @@ class Export:
             await self._until(lambda: False, ASK_S)
 
     async def _owned_by_target(self) -> bool | None:
-        """Whose the slots are for good, now that the grant is over; None when the target does not answer."""
+        """Whether the target owns the slots, now that the grant has expired; None if it does not answer."""
         return await self._node.owned_by_target(self)

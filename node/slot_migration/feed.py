@@ -1,8 +1,8 @@
-"""Changes to slots that move, picked out of all that replicas are told.
+"""Filters the changes to migrating slots out of everything that is propagated to replicas.
 
-We are among the sinks of server/propagation.py only while a migration runs. A command is for the slot of
-its first key (all its keys are in one). The bounds of transactions are left out: what the target gets becomes
-visible at once, and a hand-over never comes between two commands of one transaction, which run in one turn.
+The feed is a sink of server/propagation.py only while a migration runs. A command belongs to the slot of its
+first key (all its keys share one slot). MULTI and EXEC are left out: an import becomes visible all at once,
+and a hand-over never splits a transaction, whose commands run in one turn.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Sink = Callable[[int, list[bytes]], None]
 
 
 class Taker:
-    """Who gets changes, whether it is an older server, and in which database the last of them was."""
+    """A receiver of changes, with whether it is an older server and which database it has selected."""
 
     __slots__ = ("is_older", "selected", "take")
 
@@ -37,7 +37,7 @@ class Taker:
 
 
 class Feed:
-    """`sinks` are those of server/propagation.py; `table` gives the commands."""
+    """`sinks` is the list from server/propagation.py; `table` returns the command table."""
 
     def __init__(self, sinks: list[Sink], table: Callable[[], Table]) -> None:
         self._sinks = sinks
@@ -45,8 +45,8 @@ class Feed:
         self._table = table
 
     def begin(self, slots: SlotSet, take: Take, reader: FieldExpiry) -> None:
-        """From now on changes to these slots go to `take`, encoded, as `reader` knows them. What went before
-        ends in database 0.
+        """Starts sending changes to these slots to `take`, encoded in a form that `reader` knows. The
+        receiver must have database 0 selected.
         """
         taker = Taker(take, reader is not FieldExpiry.REDIS)
         for slot in slots:
@@ -61,7 +61,7 @@ class Feed:
             self._sinks.remove(self.tell)
 
     def tell_encoded(self, db_index: int, data: bytes) -> None:
-        """`tell` for commands in a row, as the compiled data plane has them."""
+        """Like `tell`, for consecutive commands that the compiled data plane has already encoded."""
         for taker, told in by_taker(data, self._table().fast_all, self._takers):
             if taker is None:
                 self.tell(db_index, told)

@@ -1,4 +1,4 @@
-"""Hears that the data are flushed, while somebody cares."""
+"""Detects that data is flushed, while a migration needs to know."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ Watcher = Callable[[list[Change]], None]
 
 
 class Flushes:
-    """Tells its `watchers` the changes of a command that flushes, and of no other.
+    """Passes the changes of flush commands, and only those, to its `watchers`.
 
-    It is among `all_watchers`, those of server/propagation.py, for that command alone: while one is there,
-    every write takes the way through Python.
+    It joins `all_watchers` (from server/propagation.py) only for that one command, because every write takes
+    the Python path while that list has an entry.
     """
 
     def __init__(self, all_watchers: list[Watcher]) -> None:
@@ -21,7 +21,7 @@ class Flushes:
         self.watchers: list[Watcher] = []
 
     def expect(self) -> None:
-        """The command that runs now flushes."""
+        """Announces that the running command flushes."""
         if self.watchers:
             self._all_watchers.append(self._pass_on)
 
@@ -32,7 +32,7 @@ class Flushes:
 
 
 class FlushWatch:
-    """Among `watchers` from `begin` to `end`; `flushed` is called after FLUSHALL and its like."""
+    """Is in `watchers` from `begin` to `end`; calls `flushed` after FLUSHALL and similar commands."""
 
     def __init__(self, watchers: list[Watcher], flushed: Callable[[], None]) -> None:
         self._watchers = watchers
@@ -43,7 +43,7 @@ class FlushWatch:
             self._watchers.append(self._look)
 
     def end(self) -> None:
-        """Not to be called while the watchers are."""
+        """Must not be called while the watchers are being called."""
         if self._look in self._watchers:
             self._watchers.remove(self._look)
 

@@ -1,20 +1,19 @@
-"""The target's side of a migration: takes in what the source sends, and takes the slots over.
+"""The target's side of a migration: applies what the source sends, and takes over the slots.
 
     WAIT_ACK → RECEIVING → WAITING_FOR_PAUSED ⇄ FAILOVER_REQUESTED → GRANTED → SUCCESS
     any of them → CLEANING_UP → FAILED
 
-The link is a client's connection; ESTABLISH makes it ours, and from then on each request on it comes here
-(`Session.taken`). What the source sends is applied to databases of their own (`node.slot_migration.staging`)
-and passed on to replicas and AOF, between ESTABLISH and FINISH, so that they know it is not visible yet.
+The link is a client connection. After ESTABLISH, each request on it comes here (`Session.taken`). The
+source's commands are applied to separate databases (`node.slot_migration.staging`). They are propagated to
+replicas and the AOF between ESTABLISH and FINISH, which marks them as not yet visible.
 
-PAUSED says that nothing more comes. Before we ask for the slots our replicas get half of the longest pause
-to acknowledge what they were sent: should we die right after the hand-over, one of them has it all. The
-grant is good for a short time after our request. Then, in one turn: FINISH goes out to the replicas, the
-core takes the slots (nodes.conf is synced, everybody is told), and the keys become visible. Clients are
-served the slots when a majority of primaries has heard of the claim: alone behind a partition we
-acknowledge nothing that would be lost when it ends. While this node has granted slots of its own to
-somebody and does not know yet what became of them, it uses no grant (`gossip.handover` says why) but asks
-for another pause.
+PAUSED means that no more changes will come. Before we ask for the slots, our replicas get half of the maximum
+pause to acknowledge what they were sent, so that one of them has everything if we die right after the
+hand-over. The grant is valid for a short time after our request. Then, in one turn, FINISH is sent to the
+replicas, the core takes the slots (nodes.conf is synced, all nodes are notified), and the keys become
+visible. The slots are served only once a majority of primaries knows of the claim, so a target alone behind a
+partition acknowledges no write that would later be lost. While this node has granted slots of its own and
+does not know the outcome yet, it uses no grant but asks for another pause (`gossip.handover` says why).
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ class Surroundings(Protocol):
 
 
 class Import:
-    """One import on the node that gets the slots. `heard_ms` is when the source last said anything."""
+    """One import on the node that gets the slots. `heard_ms` is the time of the source's last message."""
 
     def __init__(self, job: Job, staging: Staging, session: Session, node: Surroundings) -> None:
         self.job = job
@@ -58,7 +57,7 @@ class Import:
         self._peer_is_ours = False
         self._round = b""
         self._asked_ms = 0.0
-        self._waits = 0  # counts the waits for replicas: only the last one's end means anything
+        self._waits = 0  # numbers the waits for replicas: only the latest one counts
         self.heard_ms = node.now_ms()
         session.taken, session.taken_together = self.take, self.take_ordinary
         session.update_guard()
@@ -69,7 +68,7 @@ class Import:
     # The link
 
     def take(self, argv: list[bytes]) -> bool:
-        """A request on the link; it is always ours."""
+        """Handles a request on the link; always returns True."""
         self.heard_ms = self._node.now_ms()
         self._count(encoded_bytes([argv]))
         if argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS":
@@ -79,11 +78,11 @@ class Import:
         return True
 
     def _count(self, size: int) -> None:
-        """Requests of so many bytes have come."""
+        """Counts `size` bytes of requests as received."""
         self._node.stats.slot_import_bytes += size
 
     def take_ordinary(self, requests: list[list[bytes]]) -> int:
-        """The first of some requests on the link, as far as they are ordinary changes; returns how many."""
+        """Applies the leading requests that are ordinary changes; returns how many."""
         if self._session is None or self.job.state not in _WITH_DATA or self._node.out_of_memory():
             return 0
         self.heard_ms = self._node.now_ms()
@@ -108,7 +107,7 @@ class Import:
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
         state = self.job.state
         if self.job.ended or state is State.CLEANING_UP:
-            pass  # the source will hear of it
+            pass  # the source will notice that the import has ended
         elif word == b"ACK":
             self._acknowledged(rest)
         elif word == b"CAPA":
@@ -152,7 +151,7 @@ class Import:
             self._say(b"ACK")
 
     def cut_off(self) -> None:
-        """The link to the source breaks."""
+        """Breaks the link to the source."""
         if self._session is not None:
             self._session.transport.close(after_output=False)
 
@@ -203,7 +202,7 @@ class Import:
     # The end
 
     def fail(self, why: str) -> None:
-        """Everything is as it was before, as soon as what is staged is cleaned up."""
+        """Fails the import. Once the staged keys are deleted, everything is as it was before."""
         if self.job.ended or self.job.state is State.CLEANING_UP:
             return
         self.job.message = why
@@ -220,8 +219,8 @@ class Import:
 
 
 def deletions(staging: Staging) -> Iterator[tuple[int, list[bytes]]]:
-    """What deletes all that is staged, each with its database, on whoever has it as ordinary keys; empties it
-    as it goes.
+    """Yields (database index, DEL command) for all staged keys, for servers that hold them as ordinary keys.
+    Empties the staging area as it goes.
     """
     for database in staging.databases:
         for slot in staging.slots if database.count else ():

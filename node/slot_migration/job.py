@@ -1,7 +1,7 @@
 """A migration as operators see it: what moves from where to where, how far it is, how it ended.
 
-The states and their names are Valkey 9's. Where a source and a target of ours do more than that (a pause that
-is given up and tried again), they go back to an earlier state.
+The states and their names are Valkey 9's. Where two Shoal nodes do more than Valkey (they abandon a pause and
+try again), they go back to an earlier state.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ Clock = Callable[[], int]
 
 
 class State(Enum):
-    """The value is the word of GETSLOTMIGRATIONS."""
+    """The value is shown by GETSLOTMIGRATIONS."""
 
-    # an import, which may begin as an export does
+    # an import, which may start in the first states of an export
     WAIT_ACK = "waiting-for-ack"
     RECEIVING = "receiving-snapshot"
     WAITING_FOR_PAUSED = "waiting-for-paused"
@@ -63,13 +63,13 @@ def ranges_text(slots: SlotSet) -> str:
 
 @dataclass(eq=False)
 class Job:
-    """Times are Unix milliseconds. `pause_ms` is how long writers were held back in the hand-over (a source;
-    None before), `pauses` how often they were held back in all, `longest_pause_ms` the longest of those that
-    were given up, `keys` how many the snapshot has (an import: how many have come), `sent_bytes` what went
-    over the link, `cow_bytes` how much memory the snapshot's child did not share any more at its end (0 for a
-    snapshot made in line, and for an import).
+    """Times are Unix milliseconds. `pause_ms` is how long the source paused writes in the hand-over (None
+    before that). `pauses` counts all pauses, and `longest_pause_ms` is the longest abandoned one. `keys`
+    counts the snapshot's keys (for an import: the keys received), `sent_bytes` the bytes sent over the link.
+    `cow_bytes` is the snapshot child's copy-on-write memory at its end (0 for an inline snapshot, and for an
+    import).
 
-    Without `source` and `target` it is a replica's note of what its primary imports.
+    Without `source` and `target`, the job is a replica's record of its primary's import.
     """
 
     name: bytes
@@ -91,8 +91,8 @@ class Job:
     sent_bytes: int = 0
     keys: int = 0
     cow_bytes: int = 0
-    retries: int = 0  # attempts before this one, which has their name
-    cancelled: bool = False  # its end will be CANCELLED
+    retries: int = 0  # earlier attempts, which had the same name
+    cancelled: bool = False  # it will end as CANCELLED
     on_end: list[Callable[[], None]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -108,21 +108,21 @@ class Job:
 
     @property
     def label(self) -> str:
-        """As the log names it."""
+        """The job's description in log lines."""
         kind, other = ("import", f"source_node_id: {self.source or 'unknown'}") if self.imports else (
             "export", f"target_node_id: {self.target}")  # fmt: skip
         name = self.name.decode("ascii", "backslashreplace")
         return f"{{name: {name}, operation: {kind}, {other}, slots: {ranges_text(self.slots)}}}"
 
     def move(self, state: State) -> None:
-        """The next state; the end has `finish`."""
+        """Moves to the next state; use `finish` for a final state."""
         assert not self.ended, f"{self.label} is over"
         before, self.state = self.state, state
         self.updated_ms = self.clock()
         self.log.verbose(f"Slot migration {self.label} state transition: {before.value} -> {state.value}")
 
     def finish(self, state: State, message: str = "") -> None:
-        """The last state, with a word for the operator."""
+        """Moves to a final state, with a message for the operator."""
         self.message = message
         self.move(state)
         text = f"Slot migration {self.label} finished. State: {state.value}, Message: {message or 'none'}"
@@ -133,15 +133,15 @@ class Job:
             callback()
 
     def follow(self, last: Job) -> None:
-        """This is a new attempt at what `last` has failed in."""
+        """Makes this job a retry of the failed job `last`."""
         self.created_ms, self.retries, self.message = last.created_ms, last.retries + 1, last.message
 
     def withdraw(self, message: str) -> None:
-        """It has failed already, and will not be tried again."""
+        """Marks a failed job as cancelled: it will not be retried."""
         self.state, self.message = State.CANCELLED, message
 
     def fields(self) -> Iterator[tuple[str, str | int]]:
-        """What GETSLOTMIGRATIONS tells: Valkey's fields in its order, and then ours."""
+        """The fields of GETSLOTMIGRATIONS: Valkey's in its order, and then ours."""
         yield "name", self.name.decode("latin-1")
         yield "operation", "IMPORT" if self.imports else "EXPORT"
         yield "slot_ranges", ranges_text(self.slots)

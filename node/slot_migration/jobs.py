@@ -1,4 +1,4 @@
-"""The table of a node's migrations: those under way, the latest that ended, and what is counted of all."""
+"""The table of a node's migrations: those in progress, the latest finished ones, and overall counters."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Jobs:
     def add(
         self, name: bytes, slots: SlotSet, state: State, *, imports: bool, source: str, target: str
     ) -> Job:
-        """A new one. Without `source` and `target` it is a replica's note: see Job."""
+        """Adds a job. Without `source` and `target` it is a replica's record: see Job."""
         now_ms = self._unix_ms()
         job = Job(name, imports, slots, source, target, state, now_ms, self._log, self._unix_ms)
         job.on_end.append(lambda: self._count(job))
@@ -37,12 +37,12 @@ class Jobs:
         return job
 
     def remove(self, job: Job) -> None:
-        """Another stands for it."""
+        """Removes a job that a retry has replaced."""
         if job in self._jobs:
             self._jobs.remove(job)
 
     def find(self, name: bytes) -> Job | None:
-        """The latest of this name."""
+        """The latest job with this name."""
         return next((job for job in self._jobs if job.name == name), None)
 
     def _count(self, job: Job) -> None:
@@ -53,14 +53,14 @@ class Jobs:
             self._longest_pause_ms = max(self._longest_pause_ms, job.pause_ms, job.longest_pause_ms)
 
     def trim(self) -> None:
-        """Forgets the oldest that ended, as cluster-slot-migration-log-max-len says."""
+        """Drops the oldest finished jobs beyond cluster-slot-migration-log-max-len."""
         over = len(self._jobs) - self._config[directives.CLUSTER_SLOT_MIGRATION_LOG_MAX_LEN]
         if over > 0:
             for job in [each for each in reversed(self._jobs) if each.ended][:over]:
                 self._jobs.remove(job)
 
     def info(self) -> Sources:
-        """Counts since the start, of both sides, and pauses of exports."""
+        """Counts of imports and exports since startup, and the pause times of exports."""
         return {
             "slot_migrations_succeeded": Of(self, "_succeeded"),
             "slot_migrations_failed": Of(self, "_failed"),

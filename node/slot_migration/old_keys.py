@@ -1,15 +1,14 @@
-"""Keys that came back with this node's files, of slots that it had given to others before.
+"""Handles keys loaded from this node's files that belong to slots it had already given away.
 
-A slot leaves with all its keys, and they are deleted here. But who is killed may find them again in a file
-from before. They are old then, unless their new owner has lost them as well: when all nodes lose power soon
-after a move, the file of the old owner may be the only one that has them. So they are deleted here only where
+When a slot leaves, its keys are deleted here. But a node that is killed may load them again from an older
+file. They are stale then, unless their new owner has lost them too: if all nodes lose power soon after a
+move, the old owner's file may hold the only copy. So a key is deleted here only if
 
 - the owner's process has run since before our files were written, and so has all that it was given, or
 - the owner has the key.
 
-Any others stay, and their slot is marked as importing from the owner, as that of all keys that nobody can
-explain: nothing is lost, and tools see it. The owner may just as well have deleted them since, so an operator
-decides.
+Other keys stay, and their slot is marked as importing from the owner, as for all unexplained keys: nothing is
+lost, and tools can see it. The owner may also have deleted them since, so an operator decides.
 """
 
 from __future__ import annotations
@@ -33,13 +32,13 @@ from node.slot_migration.staging import Propagate
 RETRY_S = 1.0
 BATCH_KEYS = 1000
 MARGIN_S = 5
-"""By so much may an uptime, in whole seconds, and the time of a file be off."""
+"""The possible error in comparing an uptime, in whole seconds, with a file's time."""
 _FOR_NOW = ("LOADING", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "MOVED", "ASK", "BUSY")
 
 
 class OldKeys:
-    """`written_s` is when the snapshot that was loaded was made, or the append-only file
-    was written last; 0 when that is not known.
+    """`written_s` is when the loaded snapshot was made, or when the append-only file was last written; 0 if
+    that is unknown.
     """
 
     def __init__(
@@ -64,12 +63,12 @@ class OldKeys:
         self.written_s = 0.0
 
     def found(self, slots: SlotSet) -> None:
-        """Some have keys here, and were given away."""
+        """Adds slots that were given away but still have keys here."""
         self.slots |= slots
         self._found.set()
 
     def forget(self) -> None:
-        """The data here are another node's from now on."""
+        """Stops comparing, because this node's data comes from another node from now on."""
         self.slots = SlotSet()
 
     async def run(self) -> None:
@@ -84,7 +83,7 @@ class OldKeys:
 
     async def _compare_all(self) -> None:
         state = self._cluster.core.state
-        self.slots &= state.assigned - state.me.slots  # any others are not another node's any more
+        self.slots &= state.assigned - state.me.slots  # keep only the slots that another node still owns
         for owner, slots in state.owners_of(self.slots):
             if owner.unreachable or not self._peers.may_reach(owner):
                 continue
@@ -99,7 +98,7 @@ class OldKeys:
                     self._keep(owner, slots & self.slots)
 
     async def _compare(self, client: Client, owner: Member, slots: SlotSet) -> None:
-        """Raises LinkError, ReplyError; what was compared until then is done."""
+        """Raises LinkError, ReplyError; slots that were compared before the error stay done."""
         is_whole = await self._runs_since(client)
         kept = SlotSet()
         for slot in slots:
@@ -113,7 +112,7 @@ class OldKeys:
         self._keep(owner, kept & self.slots)
 
     async def _runs_since(self, client: Client) -> bool:
-        """Whether its process is older than our files."""
+        """Whether the owner's process is older than our files."""
         told = await client.call(b"INFO", b"server")
         assert isinstance(told, bytes)
         fields = dict(line.split(b":", 1) for line in told.splitlines() if b":" in line)
@@ -121,7 +120,7 @@ class OldKeys:
         return begun_s + MARGIN_S < self.written_s
 
     async def _has_all(self, client: Client, slot: int) -> bool:
-        """Deletes what the owner has, too, unless it has all."""
+        """Whether the owner has all our keys of the slot. If not, deletes the keys that it does have."""
         there: list[tuple[Database, list[bytes]]] = []
         has_all = True
         for database in self._databases:
@@ -153,7 +152,7 @@ class OldKeys:
 
 
 async def _existing(client: Client, db_index: int, keys: list[bytes]) -> list[bytes]:
-    """Those of `keys` that the other node has in this database; none where it has no such database. Raises
+    """The subset of `keys` that the other node has in this database; empty if it has no such database. Raises
     LinkError, ReplyError.
     """
     selected, *replies = await client.pipeline([(b"SELECT", db_index), *((b"EXISTS", key) for key in keys)])

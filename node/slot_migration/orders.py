@@ -1,7 +1,7 @@
-"""CLUSTER MIGRATION: imports that were ordered here, in the way of Redis 8.
+"""CLUSTER MIGRATION: imports that were requested on this node, as in Redis 8.
 
-An import that fails is begun anew each second, from whoever owns the slots by then, until it succeeds, is
-cancelled, or can no longer be what was meant. All attempts bear the name that IMPORT has replied.
+A failed import is retried every second, from the slots' current owner, until it succeeds, is cancelled, or is
+no longer possible as requested. All attempts have the name that IMPORT returned.
 
 Source: Redis 8.8's replies.
 """
@@ -28,7 +28,7 @@ class Order:
 
 
 def source_of(cluster: Cluster, slots: SlotSet) -> Member:
-    """Who owns these slots. Raises CommandError when they cannot begin to move."""
+    """The owner of these slots. Raises CommandError if their migration cannot start."""
     state = cluster.core.state
     if not state.me.is_primary:
         raise CommandError(b"ERR slot migration not allowed on replica.")
@@ -47,7 +47,7 @@ def source_of(cluster: Cluster, slots: SlotSet) -> Member:
 
 
 class Orders:
-    """Those that are not at their end."""
+    """The requested imports that have not ended yet."""
 
     def __init__(self, cluster: Cluster, jobs: Jobs, target: Target) -> None:
         self._cluster = cluster
@@ -56,7 +56,7 @@ class Orders:
         self._orders: dict[bytes, Order] = {}
 
     def import_slots(self, slots: SlotSet) -> bytes:
-        """IMPORT: begins it, and returns its name. Raises CommandError."""
+        """IMPORT: starts an import and returns its name. Raises CommandError."""
         source = source_of(self._cluster, slots)
         if source.myself:
             raise CommandError(b"ERR this node is already the owner of the slot range")
@@ -68,7 +68,7 @@ class Orders:
         return name
 
     def cancel(self, name: bytes | None) -> int:
-        """Ends one import that was ordered here, or all; how many."""
+        """Cancels one import that was requested here, or all; returns how many."""
         names = list(self._orders) if name is None else [name] if name in self._orders else []
         count = 0
         for each in names:
@@ -77,7 +77,7 @@ class Orders:
         return count
 
     def every_second(self) -> None:
-        """Begins anew what has failed."""
+        """Retries failed imports."""
         for name, order in list(self._orders.items()):
             if order.job.state is State.FAILED:
                 self._begin_anew(name, order)

@@ -1,4 +1,4 @@
-"""Whose slots are by the cluster's map, and whether they may begin to move."""
+"""Checks who owns slots according to the cluster's map, and whether a migration may start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How other nodes of the cluster are reached over their client ports, and asked whose slots are."""
+"""Connects to other nodes of the cluster on their client ports, and asks them which slots they own."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TIMEOUT_S = 1.0
 
 
 class Peers:
-    """`tls` tells how nodes are connected to, `cut` whom a fault on purpose keeps us from (node ids)."""
+    """`tls` returns the TLS settings for connections, `cut` the node ids that an injected fault blocks."""
 
     def __init__(
         self,
@@ -37,18 +37,18 @@ class Peers:
         return self._cluster.core.state.members.get(node_id)
 
     def credentials(self) -> list[bytes]:
-        """AUTH's words, none without a password."""
+        """The AUTH command; empty without a password."""
         user, password = self._config[directives.MASTERUSER], self._config[directives.MASTERAUTH]
         if not password:
             return []
         return [b"AUTH", *([user] if user else []), password]
 
     def login(self, member: Member) -> list[bytes]:
-        """The same for the node-to-node protocol of Redis 8, whose nodes know each other by their secret."""
+        """Like `credentials`, but uses the secret with which Redis 8 nodes authenticate, if there is one."""
         return [b"AUTH", INTERNAL_USER, member.secret.encode()] if member.secret else self.credentials()
 
     def secrets(self) -> set[bytes]:
-        """By which nodes of Redis may log in here."""
+        """The secrets with which Redis nodes may log in here."""
         return {
             member.secret.encode() for member in self._cluster.core.state.members.values() if member.secret
         }
@@ -60,7 +60,7 @@ class Peers:
         return member.node_id not in self._cut()
 
     def way_to(self, member: Member) -> tuple[int, TlsClient | None]:
-        """The port to connect to, and how."""
+        """The port to connect to, and the TLS settings."""
         settings = self._cluster.core.settings
         return member.port_of(second=settings.replicates_by_second_port), self._tls()
 
@@ -78,7 +78,7 @@ class Peers:
         return client
 
     async def ask(self, node_id: str, *words: bytes) -> Reply | None:
-        """What a node replies; None when it does not, or refuses."""
+        """A node's reply to a command; None if it is unreachable or returns an error."""
         member = self.member(node_id)
         if member is None or not self.may_reach(member):
             return None
@@ -89,15 +89,15 @@ class Peers:
             return None
 
     async def reader(self, node_id: str) -> FieldExpiry:
-        """What a node can read. One that does not say is sent all, and may refuse it."""
+        """The format that a node reads. A node that does not say is sent everything, and may refuse it."""
         return field_expiry_of(await self.ask(node_id, b"HELLO"))
 
     async def withdraw(self, node_id: str, name: bytes) -> bool:
-        """Has a node give an import up that it has begun itself; False when that is not certain."""
+        """Tells a node to cancel an import that it started itself; False if that is not confirmed."""
         return await self.ask(node_id, b"CLUSTER", b"MIGRATION", b"CANCEL", b"ID", name) is not None
 
     async def slots_of(self, node_id: str) -> SlotSet | None:
-        """Those that the node itself says are its own; None when it does not answer."""
+        """The slots that the node itself reports as its own; None if it does not answer."""
         text = await self.ask(node_id, b"CLUSTER", b"NODES")
         return _of_myself(text) if isinstance(text, bytes) else None
 

@@ -1,4 +1,4 @@
-"""What the two ends of a migration say to each other: Valkey 9's CLUSTER SYNCSLOTS, and what we add.
+"""The messages between the two ends of a migration: Valkey 9's CLUSTER SYNCSLOTS, and our extensions.
 
     source → target                                         target → source
     CLUSTER SYNCSLOTS ESTABLISH SOURCE <id> NAME <name>
@@ -11,20 +11,20 @@
     … PAUSED                                                … REQUEST-FAILOVER
     … FAILOVER-GRANTED                                      takes over, and tells the cluster
 
-Each is an array of bulk strings; the target's go the way replies would. CAPA is in Valkey's protocol with
-no capability defined yet, and unknown ones are ignored, as are further words behind the subcommands we give
-some. An end that has heard `shoal-1` from the other may use
+Each message is an array of bulk strings; the target sends its own in place of replies. Valkey's protocol has
+CAPA but defines no capability yet. It ignores unknown capabilities, and the extra arguments that we add to
+some subcommands. An end that has received `shoal-1` from the other may use
 
-    … ACK <n>                       a probe, which the target sends back when it has applied all before it
+    … ACK <n>                       a probe, which the target echoes when it has applied all before it
     … PAUSED <round>                and REQUEST-FAILOVER <round>: which pause is meant
     … FAILOVER-GRANTED <round> <ms> <epoch>
-                                    good for so long after the request only, to be used with a config epoch
-                                    above that; else the target says
-    … DECLINED <round>              that it has not taken over and will not, on this grant
-    … RESUMED <round>               the source has given the pause up; another will come
+                                    valid only for <ms> after the request, and only with a config epoch
+                                    above <epoch>; otherwise the target sends
+    … DECLINED <round>              it has not taken over, and will not on this grant
+    … RESUMED <round>               the source has abandoned the pause; another will follow
 
-To the replicas of the target go ESTABLISH (without SOURCE in meaning, though it is there) before the data and
-`… FINISH STATE success|failed NAME <name> [MESSAGE <text>]` after them.
+The target's replicas get ESTABLISH before the data (SOURCE is included, but has no meaning for them), and
+`… FINISH STATE success|failed NAME <name> [MESSAGE <text>]` after it.
 
 Source: src/cluster_migrateslots.c of Valkey 9 (generateSyncSlotsEstablishCommand, sendSyncSlotsMessage,
 propagateSyncSlotsFinish, clusterCommandSyncSlots…).
@@ -53,14 +53,14 @@ def message(*words: bytes) -> bytes:
 
 
 def establish_words(job: Job) -> list[bytes]:
-    """The command that begins an import."""
+    """The command that starts an import."""
     bounds = [b"%d" % bound for pair in job.slots.ranges() for bound in pair]
     source = job.source.encode()
     return [*_WORDS, b"ESTABLISH", b"SOURCE", source, b"NAME", job.name, b"SLOTSRANGE", *bounds]
 
 
 def finish_words(job: Job, *, success: bool) -> list[bytes]:
-    """What tells replicas how an import ended."""
+    """The command that tells replicas how an import ended."""
     words = [*_WORDS, b"FINISH", b"STATE", b"success" if success else b"failed", b"NAME", job.name]
     return [*words, b"MESSAGE", job.message.encode()] if job.message else words
 
@@ -74,7 +74,8 @@ def slot_argument(text: bytes) -> int:
 
 
 def read_ranges(words: Sequence[bytes], start: int, check: Callable[[int], None]) -> tuple[SlotSet, int]:
-    """Ranges up to the first word that is not a number, and where that is. `check` looks at each slot.
+    """Parses slot ranges up to the first non-numeric argument; also returns that argument's index. `check` is
+    called for each slot.
 
     Raises CommandError.
     """
@@ -104,7 +105,7 @@ def read_ranges(words: Sequence[bytes], start: int, check: Callable[[int], None]
 
 
 class Establish(NamedTuple):
-    """The words of ESTABLISH."""
+    """The arguments of ESTABLISH."""
 
     source: str
     name: bytes
@@ -136,7 +137,7 @@ def read_establish(words: Sequence[bytes], check: Callable[[int], None]) -> Esta
 
 
 class Task(NamedTuple):
-    """What a primary of Redis 8 tells its replicas of a migration."""
+    """A migration's state, as a Redis 8 primary reports it to its replicas."""
 
     name: bytes
     source: str
@@ -158,7 +159,7 @@ def read_task(text: bytes) -> Task:
 
 
 class Finish(NamedTuple):
-    """The words of FINISH."""
+    """The arguments of FINISH."""
 
     success: bool
     name: bytes

@@ -1,13 +1,12 @@
-"""The source's side of a migration in the way of Redis 8: the target comes and fetches its slots.
+"""The source's side of a Redis 8 style migration: the target connects and fetches the slots.
 
-The target opens two connections. By the first it asks for the slots (SYNC), hears of changes and tells how
-much of them it has applied (ACK); by the second it gets the snapshot. When little enough is left to apply,
-requests for the slots wait and STREAM-EOF is sent, behind which the target claims them: that is the grant,
-and all that can happen then is as told in `node.slot_migration.export`. Such a grant does not end by itself.
-So before the target is asked whose the slots are, it is told to give the import up, which it can do until it
-has taken them.
+The target opens two connections. On the first it asks for the slots (SYNC), receives changes, and reports how
+much of them it has applied (ACK). On the second it receives the snapshot. When its lag is small enough,
+requests for the slots are paused and STREAM-EOF is sent, after which the target claims them. That is the
+grant, with the outcomes described in `node.slot_migration.export`. Such a grant does not expire. So before we
+ask the target who owns the slots, we tell it to cancel the import, which it can do until it has taken them.
 
-A target that stands still is given up after repl-timeout, and so is one that never catches up with writers.
+The export fails if the target stalls for repl-timeout, or never catches up with the writes.
 
 Source: a migration between two nodes of Redis 8.8, as seen on the wire.
 """
@@ -32,7 +31,7 @@ from node.slot_migration.job import Job, State
 
 
 class PulledExport(Export):
-    """One export that its target has asked for on `channel`. `functions` makes the target know ours."""
+    """One export that its target requested on `channel`. `functions` is the command with our libraries."""
 
     def __init__(self, job: Job, node: Surroundings, channel: Channel, functions: bytes) -> None:
         super().__init__(job, node)
@@ -75,17 +74,17 @@ class PulledExport(Export):
         assert second is not None
         await send_in_time(second, self._functions + command([b"SELECT", b"0"]), self._node.timeout_s())
         await super()._send_snapshot(second)
-        self.job.acked_ms = self.job.clock()  # until here the target had nothing to say
+        self.job.acked_ms = self.job.clock()  # the target had nothing to send until now
         await second.aclose()
 
     async def _watch_target(self, link: Link) -> None:
         self.job.acked_ms = self.job.clock()
         while self.job.state in (State.WAITING_TO_SNAPSHOT, State.SNAPSHOTTING):
-            await trio.sleep(1)  # the snapshot's own connection tells when it breaks
+            await trio.sleep(1)  # a failure shows on the snapshot's own connection
         await super()._watch_target(link)
 
     def _give_sign(self) -> None:
-        """The stream has nothing but changes; whoever is silent has none."""
+        """Sends no keep-alive: this stream carries only changes, and silence means that there are none."""
 
     def _queue_up(self, data: bytes) -> None:
         self._fed_bytes += len(data)

@@ -1,16 +1,16 @@
-"""The target's side of a migration in the way of Redis 8: it goes to the source and fetches the slots.
+"""The target's side of a Redis 8 style migration: it connects to the source and fetches the slots.
 
     CONNECTING → AUTHENTICATING → ESTABLISHING → RECEIVING → WAITING_FOR_PAUSED → GRANTED → SUCCESS
     any of them → CLEANING_UP → FAILED, CANCELLED
 
-One connection brings the snapshot. The other brings changes, which are kept until the snapshot has been
-applied; where they become too many, the rest stays with the source, which has limits of its own. Then we tell
-how much of them we have applied, again and again, until the source holds requests for the slots back and says
-that nothing more comes (STREAM-EOF). Our replicas get a moment to have it all, too, and the slots are taken
-over as in `node.slot_migration.importing`.
+One connection carries the snapshot. The other carries changes, which are buffered until the snapshot has been
+applied; when that buffer is full, the rest stays with the source, which has its own limits. Then we keep
+reporting how much we have applied, until the source pauses requests for the slots and ends the stream
+(STREAM-EOF). Our replicas get a moment to catch up too, and the slots are taken over as in
+`node.slot_migration.importing`.
 
-The source waits for our claim for some seconds (cluster-slot-migration-write-pause-timeout) and then goes on,
-so who comes late asks it first whether it still waits.
+The source waits a few seconds for our claim (cluster-slot-migration-write-pause-timeout) and then resumes. So
+if we are late, we first ask the source whether it is still waiting.
 
 Source: a migration between two nodes of Redis 8.8, as seen on the wire.
 """
@@ -36,12 +36,12 @@ from node.slot_migration.staging import Staging
 
 ACK_S = 0.1
 NOT_READY_S = 1.0
-SURE_MS = 1000  # so soon after our first word about changes the source surely waits for us
-_AT_ONCE = 64  # requests, between two looks at what else there is to do
+SURE_MS = 1000  # for this long after our first ACK of changes, the source is sure to be waiting
+_AT_ONCE = 64  # requests applied before yielding to other tasks
 
 
 class Surroundings(importing.Surroundings, Protocol):
-    """What it needs of the node besides (`node.slot_migration.target`)."""
+    """What a pull needs of the node in addition (`node.slot_migration.target`)."""
 
     peers: Peers
 
@@ -55,7 +55,7 @@ class Surroundings(importing.Surroundings, Protocol):
 
 
 class Pull(Import):
-    """One import that begins here. `session` has no connection: it stands for the source."""
+    """One import that this node starts. `session` represents the source, and has no connection."""
 
     def __init__(self, job: Job, staging: Staging, session: Session, node: Surroundings) -> None:
         super().__init__(job, staging, session, node)
@@ -63,7 +63,7 @@ class Pull(Import):
         self._scope = trio.CancelScope()
         self._streams: list[BufferedStream] = []
         self._has_snapshot = self._has_all = False
-        self._changes: deque[bytes] = deque()  # received and not looked at; an empty one: the link has ended
+        self._changes: deque[bytes] = deque()  # received but not parsed; b"" marks the end of the link
         self._changes_bytes = 0
         self._came = trio.Event()
         self._taken = trio.Event()
@@ -109,7 +109,7 @@ class Pull(Import):
     # Beginning
 
     async def _open(self, next_state: State | None) -> BufferedStream:
-        """A connection to the source on which we are known. Raises Failed, LinkError."""
+        """Opens an authenticated connection to the source. Raises Failed, LinkError."""
         peers = self._host.peers
         member = peers.member(self.job.source)
         if member is None or not peers.may_reach(member):
@@ -132,7 +132,7 @@ class Pull(Import):
         with trio.move_on_after(self._host.timeout_s()):
             while True:
                 line = await stream.read_line()
-                if line:  # an empty one is a sign of life
+                if line:  # an empty line is a keep-alive
                     return line.decode("utf-8", "backslashreplace")
         raise Failed("The source did not reply in time")
 
@@ -154,7 +154,7 @@ class Pull(Import):
     # Data
 
     async def _gather(self, stream: BufferedStream) -> None:
-        """Changes, as they come."""
+        """Buffers changes as they arrive."""
         try:
             while True:
                 data = await stream.read_some()
@@ -198,7 +198,7 @@ class Pull(Import):
         await trio.lowlevel.checkpoint()
 
     async def _follow(self, stream: BufferedStream) -> None:
-        """Applies changes until there are no more. A source that has none left says so at once."""
+        """Applies changes until STREAM-EOF, which the source sends as soon as it has no changes left."""
         parser = RequestParser()
         told_ms, heard_ms = -math.inf, self._host.now_ms()
         while True:
@@ -245,7 +245,7 @@ class Pull(Import):
             super()._heard(word, rest)
 
     def tick(self, silence_max_ms: int) -> None:
-        """Who waits for the source looks at the time itself."""
+        """Does nothing: each wait for the source has its own time-out."""
 
     # The end
 

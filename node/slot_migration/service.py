@@ -1,12 +1,12 @@
-"""The atomic migrations of a node, and what happens around them that concerns all of them.
+"""A node's atomic slot migrations, and the events that concern all of them.
 
-| role                     | who has it | one of its migrations      | how it begins                      |
+| role                     | held by    | class of one migration     | started by                         |
 |--------------------------|------------|----------------------------|------------------------------------|
 | gives slots away         | `source`   | `export.Export`            | MIGRATESLOTS                       |
 | gets slots               | `target`   | `importing.Import`         | ESTABLISH, from a source           |
-| the same in Redis's way  | `source`   | `pulled.PulledExport`      | SYNC, from a target                |
+| the same, Redis style    | `source`   | `pulled.PulledExport`      | SYNC, from a target                |
 |                          | `target`   | `pulling.Pull`             | MIGRATION IMPORT (`orders`)        |
-| follows who gets slots   | `tracking` | `tracking.Tracked`         | ESTABLISH, in our primary's stream |
+| replica of a target      | `tracking` | `tracking.Tracked`         | ESTABLISH, in our primary's stream |
 
 They share the table of jobs (`jobs`) and the gate that holds requests (`slot_gate`).
 """
@@ -79,14 +79,14 @@ class Migrations:
                 self._settle()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
-        """Has a task of one migration run beside ours."""
+        """Starts a task for one migration in this service's nursery."""
         assert self._nursery is not None, "the node does not run yet"
         self._nursery.start_soon(task)
 
     @property
     def is_staging(self) -> bool:
-        """Whether anything is staged here. It is in our stream and AOF, and in no snapshot: no replica and no
-        AOF may begin with one that is made now.
+        """Whether any keys are staged here. They are in our stream and AOF but in no snapshot, so no replica
+        and no AOF may start from a snapshot taken now.
         """
         return self.target.is_staging or self.tracking.is_staging
 
@@ -96,12 +96,12 @@ class Migrations:
         return self._slot_gate.is_on
 
     def gate(self, session: Session, command: Command, argv: list[bytes]) -> Block | None:
-        """Makes requests for slots wait whose owner is about to change."""
+        """Blocks requests for slots whose owner is about to change."""
         return self._slot_gate.check(session, command, argv)
 
     def establish(self, session: Session, words: list[bytes]) -> None:
-        """A source wants to send slots. Raises CommandError, also while it is not certain what became of the
-        imports of the process before ours.
+        """A source wants to send slots. Raises CommandError, also while imports from before the last restart
+        are still unresolved.
         """
         self.tracking.settle_open()
         if self.tracking.is_staging:
@@ -109,12 +109,12 @@ class Migrations:
         self.target.establish(session, words)
 
     def refuse_if_moving(self, slot: int) -> None:
-        """Raises CommandError: a slot moves in one way at a time."""
+        """Raises CommandError if the slot is in an atomic migration: a slot moves in one way at a time."""
         if self.source.moves(slot) or self.target.moves(slot):
             raise CommandError(b"ERR Slot %d is being moved by CLUSTER MIGRATESLOTS" % slot)
 
     def refuse_to_import(self, slot: int) -> None:
-        """Raises CommandError while keys of the slot are here that may be older than those to come."""
+        """Raises CommandError while this node still has keys of the slot that may be stale."""
         if slot in self.old_keys.slots:
             raise CommandError(
                 b"TRYAGAIN Old keys of slot %d are still being compared with those of its owner" % slot
@@ -127,10 +127,10 @@ class Migrations:
             **self.jobs.info(),
         }
 
-    # What happens around us
+    # Events
 
     def routes_changed(self) -> None:
-        """Slots have other owners; called among the core's effects, so no order is given here."""
+        """Slot ownership has changed. Runs as one of the core's effects, so it must not call `order`."""
         self.source.routes_changed()
         self.target.routes_changed()
         if self._slot_cleanup.count:
@@ -141,7 +141,7 @@ class Migrations:
         if self._is_primary():
             self.tracking.promoted()
             return
-        self.routes_changed()  # who has given its last slots away becomes a replica by that
+        self.routes_changed()  # giving away its last slots is what makes a source a replica
         self._slot_cleanup.abandon()
         self.old_keys.forget()
         self.source.demoted()
@@ -149,13 +149,13 @@ class Migrations:
             self.tracking.add(incoming.job, incoming.job.source, incoming.staging)
 
     def data_replaced(self) -> None:
-        """A full synchronisation."""
+        """A full sync has replaced the data."""
         self.tracking.data_replaced()
         self._slot_cleanup.drop()
         self.old_keys.forget()
 
     def cut_off(self, peers: frozenset[str]) -> None:
-        """A fault on purpose: links to and from these nodes end."""
+        """An injected fault: breaks the links to and from these nodes."""
         self.source.cut_off(peers)
         self.target.cut_off(peers)
 

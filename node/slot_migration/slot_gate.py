@@ -1,9 +1,9 @@
-"""Requests for slots whose owner is about to change wait here, and run again once that is decided.
+"""Requests for slots whose owner is about to change wait here, and run again once the owner is decided.
 
-First writes wait, so that the rest of them can be sent; then, when the other side may have taken over
-already, reads too, since it may have changed what we would answer. A request without keys that may write (a
-script) waits as well. Nobody else pays: the slots leave the dispatcher's fast path (`Slots`), and the gate
-is one look at an empty table while no hand-over is on.
+At first only writes wait, so that the remaining changes can be sent. Once the target may have taken over,
+reads wait too, since it may have changed the data. A keyless request that may write (a script) also waits.
+Other requests pay nothing: only these slots leave the dispatcher's fast path (`Slots`), and without a
+hand-over in progress the gate just checks an empty table.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
 
 
 class Slots(Protocol):
-    """Who keeps requests for a slot off the fast path."""
+    """Keeps requests for a slot off the fast path."""
 
     def hold(self, slot: int) -> None: ...
     def free(self, slot: int) -> None: ...
 
 
 class SlotGate:
-    """The slots that are held; `end_block` is that of node.clients.registry."""
+    """The slots that are held; `end_block` comes from node.clients.registry."""
 
     def __init__(self, slots: Slots, end_block: Callable[[Session], None]) -> None:
         self._slots = slots
@@ -41,14 +41,14 @@ class SlotGate:
         return bool(self._held)
 
     def close(self, slots: SlotSet, *, reads: bool) -> None:
-        """Holds requests for these slots; those held already may get stricter."""
+        """Holds requests for these slots. For slots that are already held, it can add reads."""
         for slot in slots:
             if slot not in self._held:
                 self._slots.hold(slot)
             self._held[slot] = reads
 
     def open(self, slots: SlotSet) -> None:
-        """Lets requests for these slots go on, and whoever waits ask again."""
+        """Releases these slots, and lets all waiting clients retry."""
         found = False
         for slot in slots:
             if self._held.pop(slot, None) is not None:
@@ -62,7 +62,7 @@ class SlotGate:
             session.transport.resume()
 
     def check(self, session: Session, command: Command, argv: list[bytes]) -> Block | None:
-        """To stand behind the gate that finds the slot."""
+        """The gate itself. It must run after the gate that determines the slot."""
         held = self._held
         if not held or session.from_primary:
             return None

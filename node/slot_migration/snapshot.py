@@ -1,7 +1,7 @@
-"""Keys as the commands that make them, for a node that imports their slots.
+"""Serialises keys as the commands that recreate them, for a node that imports their slots.
 
-A collection is told in pieces of some elements, so neither end handles a request that takes long. What makes
-them runs in a forked child, or in line for few keys. The commands are those of a rewritten append-only file
+A collection is sent a few elements per command, so neither end handles a long request. This code runs in a
+forked child, or inline for few keys. The commands are those of a rewritten append-only file
 (`node.persistence.aof.commands`), which Valkey sends as well.
 """
 
@@ -15,18 +15,18 @@ from node.keyspace.database import Database
 from node.persistence.aof.commands import slot_commands
 from node.rdb.primitives import FieldExpiry
 
-# Twice as fast as node.resp.encode.command. (Its stub knows one argument only.)
+# Twice as fast as node.resp.encode.command. (Its type stub declares only one argument.)
 encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]
 
 
 def select(db_index: int) -> bytes:
-    """What makes a database that of the commands to come."""
+    """An encoded SELECT command."""
     return encode((b"SELECT", b"%d" % db_index))
 
 
 def snapshot(databases: Iterable[Database], slots: Iterable[int], reader: FieldExpiry) -> Iterator[bytes]:
-    """The commands as `reader` knows them, encoded, in bounded pieces: they begin and end in database 0.
-    Nothing may change before the last one is taken.
+    """Yields the encoded commands in bounded pieces, in a form that `reader` knows. They start and end in
+    database 0. The data must not change until the last piece is read.
     """
     selected = 0
     for database in databases:

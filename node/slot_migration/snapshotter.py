@@ -1,4 +1,4 @@
-"""Makes the snapshots that exports begin with: in line when there are few keys, else in a forked child."""
+"""Makes the snapshots that exports start with: inline if there are few keys, else in a forked child."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ Fork = Callable[[Iterator[bytes]], SnapshotChild]
 
 
 class ForkedSnapshot:
-    """A child that writes the snapshot. `cow_bytes` is what it has cost in memory, once it has ended."""
+    """A child that writes the snapshot. `cow_bytes` is its copy-on-write cost, once it has ended."""
 
     def __init__(self, fork: Fork, pieces: Iterator[bytes]) -> None:
         """Raises OSError."""
-        self._told = mmap.mmap(-1, _COW.size)  # shared with the child, whose pipe is for the keys alone
+        self._told = mmap.mmap(-1, _COW.size)  # shared with the child, whose pipe carries only the keys
         self.child = fork(self._and_tell(pieces))
 
     def _and_tell(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
@@ -48,7 +48,7 @@ class ForkedSnapshot:
 
 
 class Pieces:
-    """A snapshot in pieces: of one piece, or from a child. See export.Snapshot."""
+    """A snapshot in pieces: a single inline piece, or a child's output. See export.Snapshot."""
 
     def __init__(self, key_count: int, whole: bytes | None, forked: ForkedSnapshot | None) -> None:
         self.key_count = key_count
@@ -77,7 +77,7 @@ class Pieces:
 
 
 class Snapshotter:
-    """One snapshot is made at a time. `may_fork` tells whether no other child is at work."""
+    """One snapshot is made at a time. `may_fork` returns whether no other child is running."""
 
     def __init__(
         self,
@@ -99,7 +99,7 @@ class Snapshotter:
 
     @asynccontextmanager
     async def snapshot(self, export: Export) -> AsyncIterator[Pieces]:
-        """The keys as of now; from now on changes come to `export.feed`."""
+        """A snapshot of the keys as of now; later changes go to `export.feed`."""
         slots = export.job.slots
         reader = await self._peers.reader(export.job.target)
         async with self._one:

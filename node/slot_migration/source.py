@@ -1,4 +1,4 @@
-"""The exports of a node: slots on their way to others. One of them is `node.slot_migration.export`."""
+"""All exports of a node: slots that are moving to other nodes. `node.slot_migration.export` handles one."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class SourceDeps(NamedTuple):
     stats: Stats
     watchers: list[Watcher]
     settle: Callable[[], None]
-    after: Callable[[int, Callable[[], None]], None]  # so many milliseconds, outside of any command
+    after: Callable[[int, Callable[[], None]], None]  # calls back after N milliseconds, outside any command
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
     functions: Callable[[], bytes]  # FUNCTION DUMP
 
@@ -72,7 +72,7 @@ class Source:
         self._feed = feed
         self._deps = deps
         self._exports: dict[bytes, Export] = {}
-        self._introduced: dict[int, str] = {}  # ids of sessions → of the nodes that speak there
+        self._introduced: dict[int, str] = {}  # session id → id of the node on that connection
         self._flushes = FlushWatch(deps.watchers, lambda: self._end_all("Data was flushed"))
         self.peers = peers
         self.snapshotter = snapshotter
@@ -89,14 +89,14 @@ class Source:
         return any(slot in each.job.slots for each in self._exports.values())
 
     def migrate(self, wanted: Iterable[tuple[SlotSet, str]]) -> None:
-        """MIGRATESLOTS: slots with the id of the node they shall go to; all is checked already."""
+        """MIGRATESLOTS: starts an export for each (slots, target node id), all already validated."""
         me = self._cluster.core.state.me.node_id
         for slots, target in wanted:
             job = self._jobs.add(new_name(), slots, State.CONNECTING, imports=False, source=me, target=target)
             self._start(Export(job, self))
 
     def introduce(self, session: Session, node_id: bytes) -> None:
-        """CONF NODE-ID: which node speaks there. Raises CommandError."""
+        """CONF NODE-ID: records which node is on this connection. Raises CommandError."""
         if len(node_id) != NAME_BYTES:
             raise CommandError(b"ERR Invalid node id length %d" % len(node_id))
         name = node_id.decode("latin-1")
@@ -105,7 +105,7 @@ class Source:
         self._introduced[session.id] = name
 
     def give(self, session: Session, name: bytes, slots: SlotSet) -> None:
-        """SYNC: a node wants slots that are ours, and fetches them. Raises CommandError."""
+        """SYNC: a node asks to fetch slots that we own. Raises CommandError."""
         target = self.peers.member(self._introduced.get(session.id, ""))
         if target is None or not target.is_primary or target.myself:
             raise CommandError(b"ERR Destination node is not a master")
@@ -124,11 +124,11 @@ class Source:
         self._start(export)
 
     def unsent_bytes(self) -> int:
-        """Changes that wait to be sent to targets."""
+        """The size of the changes waiting to be sent to targets."""
         return sum(each.unsent_bytes for each in self._exports.values()) if self._exports else 0
 
     def add_channel(self, session: Session, name: bytes) -> None:
-        """RDBCHANNEL: where the snapshot goes. Raises CommandError."""
+        """RDBCHANNEL: makes this connection the snapshot's channel. Raises CommandError."""
         export = self._exports.get(name)
         if not isinstance(export, PulledExport) or not export.waits_for_second:
             raise CommandError(b"ERR No slot migration task in progress")
@@ -154,7 +154,7 @@ class Source:
         self._deps.start(export.run)
 
     def cancel_one(self, name: bytes | None, why: str) -> int:
-        """Ends one export, or all, but for those that have been granted; how many."""
+        """Cancels one export, or all, except those that have been granted; returns how many."""
         able = [
             each
             for each in self._exports.values()
@@ -175,10 +175,10 @@ class Source:
         for export in able:
             export.end(State.CANCELLED)
 
-    # What happens around us
+    # Events
 
     def routes_changed(self) -> None:
-        """Slots have other owners."""
+        """Slot ownership has changed."""
         state = self._cluster.core.state
         for export in list(self._exports.values()):
             slots, target = export.job.slots, state.members.get(export.job.target)
@@ -196,7 +196,7 @@ class Source:
             export.end(State.FAILED, why)
 
     def cut_off(self, peers: frozenset[str]) -> None:
-        """A fault on purpose: links to these nodes end."""
+        """An injected fault: breaks the links to these nodes."""
         for export in list(self._exports.values()):
             if export.job.target in peers:
                 export.cut_off()
@@ -204,7 +204,7 @@ class Source:
     # What an export asks of the node
 
     def now_ms(self) -> float:
-        """Of a clock that is never set."""
+        """The monotonic clock, in milliseconds."""
         return time.monotonic() * 1000
 
     def max_pause_ms(self) -> int:
@@ -227,11 +227,11 @@ class Source:
         return float(self._config[directives.REPL_TIMEOUT])
 
     def snapshot(self, export: Export) -> AbstractAsyncContextManager[Pieces]:
-        """The keys as of now; from now on changes come to `export.feed`."""
+        """A snapshot of the keys as of now; later changes go to `export.feed`."""
         return self.snapshotter.snapshot(export)
 
     def stop_feeding(self, export: Export) -> None:
-        """No more changes for it; called more than once."""
+        """Stops sending changes to the export; may be called more than once."""
         if self._exports.get(export.job.name) is export:
             self._feed.end(export.job.slots)
 
@@ -241,7 +241,7 @@ class Source:
         self._cluster.core.slots_stay(export.job.slots)
         self.grants_changed()
         self._gate.open(export.job.slots)
-        self._deps.after(0, self._rest)  # and who waited goes on
+        self._deps.after(0, self._rest)  # the timer also resumes the waiting clients
 
     def _rest(self) -> None:
         if not self._exports:
@@ -264,19 +264,19 @@ class Source:
         return self._cluster.core.state.me.config_epoch
 
     def grants_changed(self) -> None:
-        """An export was granted, or is no longer: our config epoch has to stay while one is."""
+        """The set of granted exports has changed. Our config epoch must not change while any is granted."""
         slots = SlotSet()
         for export in self.granted():
             slots |= export.job.slots
         self._cluster.core.hold_epoch(slots)
 
     async def owned_by_target(self, export: Export) -> bool | None:
-        """By the target's own word; None when it does not answer."""
+        """Whether the target itself reports owning the slots; None if it does not answer."""
         slots = await self.peers.slots_of(export.job.target)
         return None if slots is None else bool(slots & export.job.slots)
 
     async def is_alone_owner(self, export: Export) -> bool:
-        """Whether a majority takes us for the owner and the target has failed; then our claim is renewed."""
+        """Whether the target has failed and a majority sees us as the owner. If so, renews our claim."""
         core = self._cluster.core
         node_timeout_ms = self._config[directives.CLUSTER_NODE_TIMEOUT]
         target = self.peers.member(export.job.target)

@@ -1,11 +1,11 @@
-"""Imported keys before the hand-over: in databases of their own that no client sees.
+"""Holds imported keys until the hand-over, in separate databases that no client sees.
 
-SCAN, DBSIZE, RANDOMKEY and the rest look into the node's databases, so what is staged beside them needs no
-hiding; and when an import fails, or the process ends, there is nothing to be picked out of other data. At the
-hand-over the slots' tables move over as they are (`Database.absorb`): its time depends on the slots, not on
-the keys.
+SCAN, DBSIZE, RANDOMKEY and the like only look at the node's own databases, so staged keys need no hiding. If
+an import fails or the process exits, its keys need not be picked out of other data. At the hand-over the
+slots' tables are moved as a whole (`Database.absorb`), in a time that depends on the number of slots, not of
+keys.
 
-The source's commands run here as a primary's do on a replica: no key's time is over but by the source's word.
+The source's commands run here like a primary's on a replica: a key expires only when the source says so.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from node.session.call import Call
 from node.session.session import Session
 
 Propagate = Callable[[int, list[bytes]], None]
-"""Tells replicas and the AOF a command, with its database."""
+"""Propagates a command, with its database, to replicas and the AOF."""
 
 _NOTHING = frozenset((b"MULTI", b"EXEC", b"PING"))
-"""All of an import becomes visible at once, so a transaction's bounds mean nothing to it."""
+"""An import becomes visible all at once, so MULTI and EXEC have no effect on it."""
 
 
 class StagingError(Exception):
@@ -34,7 +34,7 @@ class StagingError(Exception):
 
 
 class Staging:
-    """The keys of `slots`, and who runs commands on them. `propagate` is that of server/propagation.py."""
+    """The staged keys of `slots`; runs commands on them. `propagate` comes from server/propagation.py."""
 
     def __init__(
         self, live: list[Database], changes: Changes, table: Table, propagate: Propagate, slots: SlotSet
@@ -73,7 +73,7 @@ class Staging:
         return sum(database.count for database in self.databases)
 
     def apply(self, session: Session, argv: list[bytes]) -> None:
-        """Runs a command that `session` brought, in the database it has selected. Raises StagingError."""
+        """Runs a command received on `session`, in its selected database. Raises StagingError."""
         command = self._fast.get(argv[0])
         if command is None or not command.has_one_key or not command.arity_fits(len(argv)):
             command = self._resolve(session, argv)
@@ -85,7 +85,7 @@ class Staging:
         self._run(session, command, argv, slot)
 
     def apply_ordinary(self, session: Session, requests: list[list[bytes]]) -> int:
-        """Runs the first of `requests` as far as they need nothing of `apply`; returns how many."""
+        """Runs the leading `requests` that do not need the full `apply`; returns how many."""
         call = self._call_of(session)
         try:
             return run_ordinary(requests, self._fast, self._served, call, self._propagate)
@@ -101,7 +101,7 @@ class Staging:
         return call
 
     def _resolve(self, session: Session, argv: list[bytes]) -> Command | None:
-        """A command that takes more than the quick way; None for one that means nothing here."""
+        """Looks up a command that the fast table does not cover; None if there is nothing left to run."""
         name = argv[0].upper()
         if name in _NOTHING:
             return None
@@ -159,7 +159,7 @@ class Staging:
         changes.clear()
 
     def publish(self) -> int:
-        """Makes the keys those of the node; how many there are. Its own slots must be empty."""
+        """Moves the keys to the live databases, where these slots must be empty; returns their number."""
         count = self.count
         for live, staged in zip(self._live, self.databases, strict=True):
             if staged.count:

@@ -1,4 +1,4 @@
-"""A migration in the words of Redis 8: what CLUSTER MIGRATION STATUS tells of it, whichever way it goes."""
+"""A migration in Redis 8's terms: the reply of CLUSTER MIGRATION STATUS, for either protocol."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def slots_text(job: Job) -> str:
 
 
 def fields(job: Job) -> Iterator[tuple[str, str | int]]:
-    """In Redis's order; times are Unix milliseconds, -1 for what has not come."""
+    """The fields in Redis's order. Times are Unix milliseconds, or -1 for an event that has not happened."""
     is_given_up = job.state in (State.SUCCESS, State.CANCELLED)
     paused_ms = job.pause_ms if job.state is State.SUCCESS and not job.imports else None
     yield "id", job.name.decode("latin-1")

@@ -1,4 +1,4 @@
-"""The imports of a node: slots that come from others. One of them is `node.slot_migration.importing`."""
+"""All imports of a node: slots that come from other nodes. `node.slot_migration.importing` handles one."""
 
 from __future__ import annotations
 
@@ -43,15 +43,15 @@ class TargetDeps(NamedTuple):
     propagate: Propagate
     watchers: list[Watcher]
     settle: Callable[[], None]
-    after: Callable[[int, Callable[[], None]], None]  # so many milliseconds, outside of any command
+    after: Callable[[int, Callable[[], None]], None]  # calls back after N milliseconds, outside any command
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    replicated: Callable[[Callable[[], None]], None]  # calls back when all replicas have what was told
+    replicated: Callable[[Callable[[], None]], None]  # calls back when all replicas have caught up
     confirms: Callable[[], bool]  # whether replicas must have a write before it is answered
     is_primary: Callable[[], bool]
-    has_granted: Callable[[], bool]  # slots of our own, and nobody knows yet what became of them
-    table: Callable[[], Table]  # of commands
+    has_granted: Callable[[], bool]  # whether we have granted slots and do not know the outcome yet
+    table: Callable[[], Table]  # the command table
     new_session: Callable[[], Session]  # without a connection
-    restore_functions: Callable[[bytes], None]  # what FUNCTION DUMP of a source told; raises CommandError
+    restore_functions: Callable[[bytes], None]  # takes a source's FUNCTION DUMP; raises CommandError
 
 
 class Target:
@@ -82,7 +82,7 @@ class Target:
         self._slot_cleanup = slot_cleanup
         self._deps = deps
         self._imports: dict[bytes, Import] = {}  # by name, until clients are served
-        self.longest_changes_bytes = 0  # of changes that waited for their snapshot
+        self.longest_changes_bytes = 0  # peak size of the changes buffered during a snapshot
         self._deleting = 0  # imports that failed and whose keys are still being deleted
         self._flushes = FlushWatch(deps.watchers, self._flushed)
         self.peers = peers
@@ -99,18 +99,18 @@ class Target:
         return bool(self._deleting) or any(not each.job.ended for each in self._imports.values())
 
     def changes_bytes(self) -> int:
-        """Of changes that wait until their snapshot has been applied."""
+        """The size of the changes that are buffered until their snapshot has been applied."""
         if not self._imports:
             return 0
         return sum(each.changes_bytes for each in self._imports.values() if isinstance(each, Pull))
 
-    # The beginning
+    # Starting
 
     def moves(self, slot: int) -> bool:
         return any(slot in each.job.slots for each in self._imports.values() if not each.job.ended)
 
     def establish(self, session: Session, words: list[bytes]) -> None:
-        """ESTABLISH of a source. Raises CommandError."""
+        """Handles a source's ESTABLISH. Raises CommandError."""
         check_can_start(self._cluster)
         state = self._cluster.core.state
         order = protocol.read_establish(words, self._check_importable)
@@ -129,7 +129,7 @@ class Target:
         self._deps.propagate(0, words)
 
     def pull(self, name: bytes, slots: SlotSet, source: Member) -> Job:
-        """IMPORT: goes to `source` for the slots. Raises CommandError."""
+        """IMPORT: starts fetching the slots from `source`. Raises CommandError."""
         self._make_room(slots)
         job = self._add(name, slots, State.CONNECTING, source)
         incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._deps.new_session(), self)
@@ -138,7 +138,7 @@ class Target:
         return job
 
     def cancel(self, job: Job, why: str) -> int:
-        """Ends an import that we had begun ourselves; whether there was anything to end."""
+        """Cancels an import that this node started; returns 1 if there was one to cancel, else 0."""
         incoming = self._imports.get(job.name)
         if job.state is State.FAILED:
             job.withdraw(why)
@@ -164,8 +164,8 @@ class Target:
             raise CommandError(b"ERR Slot is already being imported on the target by a different migration")
 
     def _make_room(self, slots: SlotSet) -> None:
-        """Finishes deleting old keys of these slots. Raises CommandError while these are many, and for keys
-        that nobody has found to be old: they may be nowhere else.
+        """Finishes deleting old keys of these slots. Raises CommandError if too many are left, or if there
+        are keys that are not known to be stale: they may exist nowhere else.
         """
         filled = [database for database in self._databases if database.count]
         if count_in_slots(filled, slots):
@@ -186,13 +186,13 @@ class Target:
         return Staging(self._databases, self._changes, self._deps.table(), self._deps.propagate, slots)
 
     def publish(self, staging: Staging) -> int:
-        """Makes what is staged visible; how many keys that are."""
+        """Makes the staged keys visible; returns their number."""
         self._slot_cleanup.take(staging.slots)
         self._slot_cleanup.finish(staging.slots)
         return staging.publish()
 
     def delete(self, job: Job, staging: Staging) -> None:
-        """Begins to delete what is staged, on our replicas too; then the job has failed."""
+        """Starts deleting the staged keys, on our replicas too; afterwards the job is marked as failed."""
         self._deleting += 1
         self._deps.start(lambda: self._delete(job, staging))
 
@@ -215,10 +215,10 @@ class Target:
         if not self._imports:
             self._flushes.end()
 
-    # What happens around us
+    # Events
 
     def routes_changed(self) -> None:
-        """Slots have other owners."""
+        """Slot ownership has changed."""
         members = self._cluster.core.state.members
         for incoming in list(self._imports.values()):
             job, source = incoming.job, members.get(incoming.job.source)
@@ -228,8 +228,8 @@ class Target:
                 incoming.fail("Slots are no longer owned by source node")
 
     def demoted(self) -> list[Import]:
-        """This node has become a replica. Returns imports whose end the new primary will tell: it may know of
-        them by our stream.
+        """This node has become a replica. Returns the open imports: the new primary may know them from our
+        stream, and will report how they end.
         """
         pending = []
         for incoming in list(self._imports.values()):
@@ -249,7 +249,7 @@ class Target:
             incoming.fail("Data was flushed")
 
     def cut_off(self, peers: frozenset[str]) -> None:
-        """A fault on purpose: links from these nodes end."""
+        """An injected fault: breaks the links from these nodes."""
         for incoming in list(self._imports.values()):
             if incoming.job.source in peers:
                 incoming.cut_off()
@@ -262,7 +262,7 @@ class Target:
                     incoming.link_lost()
 
     def every_second(self) -> None:
-        """Signs of life, and time-outs."""
+        """Sends keep-alives and checks time-outs."""
         silence_max_ms = self._config[directives.REPL_TIMEOUT] * 1000
         for incoming in list(self._imports.values()):
             incoming.tick(silence_max_ms)
@@ -270,7 +270,7 @@ class Target:
     # What an import asks of the node
 
     def now_ms(self) -> float:
-        """Of a clock that is never set."""
+        """The monotonic clock, in milliseconds."""
         return time.monotonic() * 1000
 
     def max_pause_ms(self) -> int:
@@ -280,7 +280,7 @@ class Target:
         return float(self._config[directives.REPL_TIMEOUT])
 
     def changes_max_bytes(self) -> float:
-        """Of changes that wait for a snapshot: by default as many as a source keeps for a replica."""
+        """The limit for changes buffered during a snapshot; by default the output limit for replicas."""
         for_replicas = self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica.hard_bytes
         return self._config[directives.REPLICA_FULL_SYNC_BUFFER_LIMIT] or for_replicas or math.inf
 
@@ -288,19 +288,19 @@ class Target:
         return self._cluster.core.state.me.node_id
 
     def settle(self) -> None:
-        """Has what was told sent."""
+        """Sends the output that has been propagated so far."""
         self._deps.settle()
 
     def restore_functions(self, payload: bytes) -> None:
-        """Libraries of a source, in place of ours of the same names."""
+        """Loads a source's libraries, replacing ours of the same names."""
         self._deps.restore_functions(payload)
 
     def out_of_memory(self) -> bool:
         return Guard.MEMORY in self._guards
 
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None:
-        """Calls back when every replica has what it was told, and once more after so long, unless replicas
-        must have what clients rely on: then the source gives this pause up, and tries again.
+        """Calls `then` when all replicas have caught up, and also after `within_ms`. There is no time-out if
+        writes need the replicas' confirmation: then the source abandons this pause and tries again.
         """
         if not self._deps.confirms():
             self._deps.after(within_ms, then)

@@ -1,11 +1,11 @@
-"""What a replica knows of the imports of its primary.
+"""Tracks a primary's imports on its replica.
 
-ESTABLISH and FINISH come in the primary's stream (ASM-TASK for both from a primary of Redis 8), and what is
-between them for the slots named is staged here as it is there. When the replica is promoted with an import
-open, the cluster's map decides: slots that are its own now were taken over before its primary died, and what
-is staged becomes visible; otherwise it is deleted. An import that the stream says has succeeded while nobody
-claims its slots ended with its primary's death between the two steps of taking over
-(`node.slot_migration.export`): the claim is made good.
+ESTABLISH and FINISH arrive in the primary's stream (a Redis 8 primary sends ASM-TASK for both). Between them,
+commands for the named slots are staged here, as on the primary. If the replica is promoted with an import
+open, the cluster's map decides. If it now owns the slots, its primary took them over before it died, and the
+staged keys become visible; otherwise they are deleted. If the stream reports success but nobody has claimed
+the slots, the primary died between the two steps of the take-over (`node.slot_migration.export`), and the
+promoted replica makes the claim.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ LOOK_AGAIN_MS = 50
 
 @dataclass
 class Tracked:
-    """One import. Without `staging` it has succeeded, at `ended_s` of a clock that is never set."""
+    """One import. Without `staging` it has succeeded, at the monotonic time `ended_s`."""
 
     job: Job
     source: str
@@ -38,9 +38,9 @@ class Tracked:
 
 
 class Tracking:
-    """All of them, and the session that stands for the primary: while one is open it sees requests first.
+    """All tracked imports. While any is open, this sees the requests of the primary's session first.
 
-    `target` publishes and deletes what is staged. `after` calls back in so many milliseconds, outside of any
+    `target` publishes and deletes staged keys. `after` calls back after the given milliseconds, outside any
     command.
     """
 
@@ -70,7 +70,7 @@ class Tracking:
     # The primary's stream
 
     def follow(self, session: Session) -> None:
-        """The session that stands for the primary is new."""
+        """Sets the new session that represents the primary."""
         self._link = session
         self._choose()
 
@@ -80,7 +80,7 @@ class Tracking:
             self._link.update_guard()
 
     def _take(self, words: list[bytes]) -> bool:
-        """A request of the primary. Raises CommandError when the import cannot be followed."""
+        """Stages a request if an import covers its key. Raises CommandError if it cannot be applied."""
         assert self._link is not None
         for tracked in self._tracked.values():
             if tracked.staging is not None and tracked.staging.owns(words):
@@ -92,7 +92,7 @@ class Tracking:
         return False
 
     def establish(self, session: Session, words: list[bytes]) -> None:
-        """ESTABLISH: our primary begins to import. Raises CommandError."""
+        """ESTABLISH: our primary starts an import. Raises CommandError."""
         order = protocol.read_establish(words, lambda _slot: None)
         job = self._jobs.add(order.name, order.slots, State.ON_PRIMARY, imports=True, source="", target="")
         self.add(job, order.source, self._target.new_staging(order.slots))
@@ -111,7 +111,7 @@ class Tracking:
         self._propagate(0, words)
 
     def task(self, words: list[bytes]) -> None:
-        """CONF ASM-TASK: a primary of Redis 8 tells how far an import of its is. Raises CommandError."""
+        """CONF ASM-TASK: a Redis 8 primary reports the state of an import. Raises CommandError."""
         told = protocol.read_task(words[4])
         tracked = self._tracked.get(told.name)
         if tracked is not None and tracked.staging is not None:
@@ -123,12 +123,12 @@ class Tracking:
         self._propagate(0, words)
 
     def add(self, job: Job, source: str, staging: Staging) -> None:
-        """An import whose end the primary will tell."""
+        """Tracks an import whose end the primary will report."""
         self._tracked[job.name] = Tracked(job, source, staging)
         self._choose()
 
     def _end(self, tracked: Tracked, *, success: bool, why: str) -> None:
-        """FINISH, or what stands for it."""
+        """Ends an import, on FINISH or an equivalent event."""
         staging, tracked.staging = tracked.staging, None
         assert staging is not None
         tracked.ended_s = time.monotonic()
@@ -140,7 +140,7 @@ class Tracking:
             tracked.job.finish(State.FAILED, why)
         self._choose()
 
-    # What happens around us
+    # Events
 
     def promoted(self) -> None:
         """This node has become a primary."""
@@ -167,18 +167,18 @@ class Tracking:
             )
 
     def restarted(self) -> None:
-        """This node has just started, as a primary: imports that its AOF leaves open ended with the process
-        of before.
+        """This node has just started as a primary. Imports that its AOF leaves open were interrupted when the
+        previous process ended.
         """
         self.settle_open()
         if self.is_staging:
             self._after(LOOK_AGAIN_MS, self.restarted)
 
     def settle_open(self) -> None:
-        """Their keys were never anybody's, unless the process ended as it took the slots over. Others may
-        have heard of that, and the source has deleted the keys then, while our AOF does not know it, nor our
-        nodes.conf, if the disk has lost its last version. So the keys stay until all primaries have answered,
-        which tell us what we have claimed (`gossip.own_word`).
+        """Resolves open imports after a restart. Their keys can be deleted, unless the process died while
+        taking over the slots. In that case other nodes may know of the claim, and the source has deleted its
+        keys. Yet our AOF lacks the claim, and so does nodes.conf if the disk lost its last version. So the
+        keys stay until all primaries have answered, and told us what we claimed (`gossip.own_word`).
         """
         state = self._cluster.core.state
         if not state.me.is_primary:
@@ -197,7 +197,7 @@ class Tracking:
                 self._tracked[job.name] = tracked
 
     def _take_all(self) -> list[Tracked]:
-        """Forgets all, and the primary."""
+        """Removes and returns all tracked imports, and forgets the primary's session."""
         tracked = list(self._tracked.values())
         self._tracked.clear()
         self._choose()
@@ -205,6 +205,6 @@ class Tracking:
         return tracked
 
     def data_replaced(self) -> None:
-        """A full synchronisation: what is staged belonged to the data of before."""
+        """A full sync has replaced the data, so the staged keys are obsolete."""
         for tracked in self._open_ones():
             self._end(tracked, success=False, why="Full resynchronization occurred")
