@@ -1,4 +1,4 @@
-"""`shoal-node`, or `python -m node [file.conf] [--directive value ...]`; all else is node.app.start's."""
+"""`shoal-node`, or `python -m node [file.conf] [--directive value ...]`; node.app.start does the work."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def start(argv: list[str]) -> int:
         with undisturbed():
             from node.app import start as started
         return started.start(argv)
-    except ImportError as failed:  # also of a type's commands, which are loaded last
+    except ImportError as failed:  # may also come from a type's commands, which are loaded last
         print(explain(failed), file=sys.stderr)
         return 1
 

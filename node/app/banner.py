@@ -1,8 +1,8 @@
-"""What a node logs when it starts: the lines of redis-server, which other people's scripts wait for.
+"""The startup log lines. They match redis-server's, because users' scripts wait for them.
 
-In order: starting, version, configuration; then the banner, which names the PID, on a terminal or when
-always-show-logo is set, and otherwise one line with mode and port; warnings; `Server initialized`; and when
-data is loaded `Ready to accept connections`, once for each kind of listener.
+In order: starting, version, configuration. Then the banner with the PID, on a terminal or with
+always-show-logo; otherwise one line with mode and port. Then warnings and `Server initialized`. Finally, when
+the data is loaded, `Ready to accept connections`, once for each kind of listener.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _SMALL_MAXMEMORY_BYTES = 1 << 20
 
 
 def say_starting(log: Log, given: bool) -> None:
-    """`given` is whether there was any argument, file or option."""
+    """`given` is true if the command line had any argument (a file or an option)."""
     log.notice("oO0OoO0OoO0Oo Shoal is starting oO0OoO0OoO0Oo")
     log.notice(
         f"Shoal version={SHOAL_VERSION}, Redis version={REDIS_VERSION}, bits=64, pid={os.getpid()}, "
@@ -55,13 +55,13 @@ def say_starting(log: Log, given: bool) -> None:
 
 
 def say_unserved(log: Log, config: Config) -> None:
-    """What the configuration asks for in vain, a line each."""
+    """Logs a line for each configured directive that has no effect here."""
     for directive in config.unserved():
         log.notice(directive.unserved_line)
 
 
 def say_mode(log: Log, config: Config, identity: Identity) -> None:
-    """The banner, or its one line."""
+    """Logs the banner, or the one line that replaces it."""
     to_terminal = not config[SYSLOG_ENABLED] and not config[LOGFILE] and os.isatty(1)
     if to_terminal or config[ALWAYS_SHOW_LOGO]:
         log.raw(
@@ -78,7 +78,7 @@ def say_mode(log: Log, config: Config, identity: Identity) -> None:
 
 
 def say_warnings(log: Log, config: Config) -> None:
-    """What works, and will not work well."""
+    """Warns about settings that are valid but will not work well."""
     somaxconn = _somaxconn()
     if somaxconn is not None and somaxconn < config[TCP_BACKLOG]:
         log.warning(
@@ -93,7 +93,7 @@ def say_warnings(log: Log, config: Config) -> None:
 
 
 def say_ready(log: Log, config: Config) -> None:
-    """The data is there, clients are served."""
+    """Logs that the data is loaded and clients are served."""
     if config[PORT]:
         log.notice("Ready to accept connections tcp")
     if config[TLS_PORT]:

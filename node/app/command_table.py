@@ -1,4 +1,4 @@
-"""The table of commands: with the services that handlers need, the users' rights, and other names."""
+"""Builds the command table: binds the handlers' services, the ACL rules, and renamed commands."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ def command_table(
     obeys: Callable[[], bool],
     as_sentinel: bool,
 ) -> Table:
-    """All commands, or those of a sentinel, bound to `services`. `lines` of the configuration: `user`,
-    `rename-command`, `loadmodule`, and the settings of modules. `obeys` is whether a command of the primary
-    or of a file runs.
+    """All commands, or a sentinel's, bound to `services`. `lines` holds the configuration's `user`,
+    `rename-command` and `loadmodule` lines, and module settings. `obeys` returns whether the running command
+    comes from the primary or from a file.
 
-    Raises ConfigFileError, and CannotStartError for what is wrong with a user.
+    Raises ConfigFileError, and CannotStartError for an invalid user.
     """
     load_all()
     by_type: Mapping[type, Any] = {type(part): part for part in services}
@@ -79,9 +79,9 @@ def _of_sentinels() -> list[CommandSpec]:
 
 
 def _load_modules(modules: Modules, lines: Mapping[str, Sequence[Line]]) -> None:
-    """Before users are read, whose rules may name commands of modules. Raises ConfigFileError."""
+    """Must run before users are read, whose rules may name module commands. Raises ConfigFileError."""
     settings = {name.encode(): several[-1] for name, several in lines.items() if "." in name}
-    # CONFIG REWRITE writes what an included file or the command line loads into the main file, too.
+    # Skip duplicates: CONFIG REWRITE copies loadmodule from includes and the command line to the main file.
     for line in {os.path.abspath(line.words[1]): line for line in lines.get("loadmodule", ())}.values():
         try:
             modules.load(line.words[1], line.words[2:], lambda name: _settings_of(name, settings))

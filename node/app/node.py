@@ -1,7 +1,7 @@
-"""The composition root: a node of a configuration, its parts made (node.app.parts) and wired, ready to run.
+"""The composition root: creates a node's parts from a configuration (node.app.parts) and wires them up.
 
-What one service needs of another is handed over here, and in the `wire_*` modules beside it, as a
-callable: services do not import each other.
+Services do not import each other. What one service needs from another is passed as a callable, here and in
+the `wire_*` modules.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ class Node(Parts):
         *,
         as_sentinel: bool = False,
     ) -> None:
-        """`lines` are those of the configuration that are not directives, by their first word.
+        """`lines` holds the configuration lines that are not directives, keyed by their first word.
 
-        Raises ConfigFileError and CannotStartError for what they, or the file of users, say.
+        Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """
         super().__init__(config, lines or {}, as_sentinel=as_sentinel)
         wire_serving(self)

@@ -1,8 +1,8 @@
-"""Every part of a node, made in an order in which each finds what it is made of.
+"""Creates every part of a node, in dependency order.
 
-Nothing here touches a socket or a file of data. What a part needs of others is an argument when it is made;
-the `wire_*` modules put that together where it is much, and say who hears of which event. What is made later
-is handed over as a callable that looks it up.
+Nothing here touches a socket or a data file. A part gets its dependencies as constructor arguments; the
+`wire_*` modules assemble the larger sets, and register event callbacks. A dependency that is created later is
+passed as a callable that looks it up.
 """
 
 from __future__ import annotations
@@ -92,9 +92,9 @@ class Parts:
     def __init__(
         self, config: Config, lines: Mapping[str, Sequence[Line]], *, as_sentinel: bool = False
     ) -> None:
-        """`lines` are those of the configuration that are not directives, by their first word.
+        """`lines` holds the configuration lines that are not directives, keyed by their first word.
 
-        Raises ConfigFileError and CannotStartError for what they, or the file of users, say.
+        Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """
         self.config = config
         self.as_sentinel = as_sentinel
@@ -109,15 +109,15 @@ class Parts:
         self._make_serving(lines)
 
     def new_call(self) -> Call:
-        """The surroundings of a new session's commands."""
+        """The context for a new session's commands."""
         return Call(self.databases, self.changes, self.served, self.clock.now_ms)
 
     def is_importing(self) -> bool:
-        """Whether keys are on their way that the stream has told and a snapshot of the databases lacks."""
+        """Whether a slot import has staged keys, which are in the stream but not in a snapshot."""
         return self.migrations is not None and self.migrations.is_staging
 
     def is_replica(self) -> bool:
-        """Also before it follows anybody: while the data are loaded."""
+        """Whether this node is a replica, or will be one as soon as its data is loaded."""
         if not self.replication.is_primary:
             return True
         if not self.loading.active:
@@ -129,7 +129,7 @@ class Parts:
     def save_last(self, wanted: bool | None) -> None:
         """Before the process ends: `wanted` as in ShutdownOptions.save. Raises ShutdownError."""
         if self.loading.active or self.as_sentinel:
-            return  # the file has more than we do, or there is none
+            return  # while loading, the file has more data than memory; a sentinel has no file
         if self.aof.is_starting:
             raise ShutdownError("Writing initial AOF, can't exit.")
         try:
@@ -138,7 +138,7 @@ class Parts:
             raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
 
     def _publish_elsewhere(self, db_index: int, channel: bytes, message: bytes, sharded: bool) -> None:
-        """What is published here is heard at other nodes."""
+        """Forwards a message that was published here to other nodes."""
         if self.cluster is not None:
             self.cluster.publish(channel, message, sharded)
         elif self.after.sinks:
@@ -146,7 +146,7 @@ class Parts:
             self.after.propagate_to_replicas(db_index, [command, channel, message])
 
     def _let_monitor(self, anybody: bool) -> None:
-        """Every command goes the full path, and is told, while somebody monitors."""
+        """While any client runs MONITOR, every command takes the full path and is reported."""
         self.dispatcher.monitor = self.monitors.feed if anybody else None
         self.guards.set(Guard.MONITORED, anybody)
 
@@ -160,7 +160,7 @@ class Parts:
         return "S" if self.is_replica() else "M"
 
     def _make_foundation(self) -> None:
-        """What the data are, and what time it is."""
+        """The databases and the clock."""
         config = self.config
         self.clock = Clock()
         self.stats = Stats()
@@ -181,13 +181,13 @@ class Parts:
         self.tls = Tls(config, self.log)
 
     def _make_sessions(self) -> None:
-        """Clients, and what they wait for and hear."""
+        """Clients, and the blocking and notification services."""
         config = self.config
         self.clients = Clients(self.clock, self.guards, self.timers)
         self.clients.on_error.append(self.stats.count_error)
         self.acl = Acl(config, self.log, self.clock, self.clients)
         self.after = After(self.changes, lambda: self.blocking.serve())
-        self.encoded_sinks: dict[Sink, EncodedSink] = {}  # those that also take a client's own bytes
+        self.encoded_sinks: dict[Sink, EncodedSink] = {}  # sinks that also accept a client's raw bytes
         self.pushes = Pushes()
         self.blocking = Blocking(
             self.clock,
@@ -251,7 +251,7 @@ class Parts:
         )
 
     def _make_storage(self) -> None:
-        """Files, replicas, and functions, which both keep."""
+        """Persistence and replication, both of which also carry the function libraries."""
         config = self.config
         self.forks = Forks(self.log)
         self.loading = Loading(self.guards)
@@ -287,13 +287,13 @@ class Parts:
         )
 
     def _make_cluster_side(self) -> None:
-        """The cluster, and what moves keys between nodes; MIGRATE does so outside of clusters too."""
+        """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
         host = DataHost(self.clock, self.databases, self.replication, self.aof)
         self.on_routes_changed: list[Callable[[], None]] = []
         self.slot_cleanup = SlotCleanup(self.databases, self.after.propagate)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         if self.cluster is not None:
-            # Other nodes have no slots to move.
+            # Imported here because a standalone node has no slots to move.
             from node.app.wire_slot_migration import make_migrations
 
             self.migrations = make_migrations(self, self.cluster)
@@ -427,12 +427,12 @@ class Parts:
         )
 
     def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:
-        from node.app.wire_sentinel import make_sentinels  # a node need not import it
+        from node.app.wire_sentinel import make_sentinels  # only sentinels need to import it
 
         return make_sentinels(self, lines)
 
     def _services(self) -> list[object]:
-        """What commands may need: see node.registry.spec."""
+        """The services that command handlers may ask for: see node.registry.spec."""
         return [
             self.cluster_access,
             self.modules,

@@ -1,4 +1,4 @@
-"""The node as a process: into the background, its pid file, its service manager, its descriptors.
+"""The node as a process: daemonizing, the pid file, the service manager, and the limit on open files.
 
 Source: redis.conf's chapters on daemonize, pidfile, supervised and maxclients.
 """
@@ -16,17 +16,17 @@ from node.config.table import MAXCLIENTS, PIDFILE, SUPERVISED
 from node.observe.log import Log
 
 RESERVED_DESCRIPTORS = 32
-"""What the node needs beside its clients: listeners, files, epolls, replication and bus links."""
+"""Descriptors needed besides the clients': listeners, files, epolls, replication and bus links."""
 
 
 class CannotStartError(Exception):
-    """The system does not give what the node needs; the text is the line to log."""
+    """The system lacks something that the node needs; the message is the line to log."""
 
 
 def daemonize() -> None:
-    """Goes on in a process of its own, without terminal; the one that was started exits.
+    """Continues in a new process without a terminal; the original process exits.
 
-    To be called before there are threads, an event loop or descriptors of value.
+    Call this before creating threads, an event loop, or descriptors that must survive.
     """
     if os.fork():
         os._exit(0)
@@ -69,7 +69,7 @@ class PidFile:
 
 
 class ServiceManager:
-    """Tells systemd or upstart how far the node is, when `supervised` says so."""
+    """Reports the node's state to systemd or upstart, if `supervised` says so."""
 
     def __init__(self, config: Config, log: Log) -> None:
         self._log = log
@@ -106,7 +106,8 @@ class ServiceManager:
 def fit_open_files(config: Config, log: Log) -> None:
     """Raises the limit on open files to what maxclients needs, or lowers maxclients to what it allows.
 
-    CONFIG SET maxclients is held to the same. Raises CannotStartError when hardly a client could be served.
+    CONFIG SET maxclients is checked against the same limit. Raises CannotStartError if the limit leaves no
+    descriptor for a client.
     """
     _fit_at_start(config, log)
 
@@ -153,7 +154,7 @@ def _soft_limit() -> int:
 
 
 def raise_open_files(wanted: int) -> int:
-    """Raises the soft limit towards `wanted`, the hard one too if it may; returns the limit there is then."""
+    """Raises the soft limit towards `wanted`, and the hard limit if permitted; returns the new soft limit."""
     before = _soft_limit()
     if before >= wanted:
         return before

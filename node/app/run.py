@@ -28,24 +28,23 @@ from node.server.shutdown import ShutdownError
 from node.tls.contexts import TlsError
 
 _RESERVE_BYTES = 16 << 20
-"""Given back when memory is short, for the last save. Nobody writes there, so that it takes no memory itself.
-"""
+"""Address space that is released on MemoryError, for the final save. It is never written, so takes no RAM."""
 
 
 def wire_saving(parts: Parts) -> None:
-    """When the node saves by itself: at save points, and last of all."""
+    """Lets the cron trigger saves at the save points."""
     parts.cron.every_round.append(parts.saving.tick)
     parts.cron.due_in_s.append(parts.saving.due_in_s)
 
 
 async def load_data(parts: Parts) -> None:
-    """From the append-only file, if there shall be one, else the snapshot. Raises AofError, LoadError.
+    """Loads the append-only file if appendonly is on, else the snapshot. Raises AofError, LoadError.
 
-    Who turns appendonly on in the file finds the snapshot's data in it: redis-server begins with nothing.
+    If appendonly is on but there is no AOF yet, the snapshot is loaded into it; redis-server starts empty.
     """
     is_replica = parts.is_replica()
     if parts.cluster is not None:
-        parts.loading.on_progress.append(parts.cluster.wake)  # time passes, and the node is not paused
+        parts.loading.on_progress.append(parts.cluster.wake)  # so that a long load is not taken for a stall
     appends, found = parts.config[directives.APPENDONLY], False
     if appends:
         written_s = parts.aof.directory.written_s()
@@ -79,7 +78,7 @@ class Life:
         self._failed: CannotStartError | None = None
 
     async def run(self, pid_file: PidFile) -> int:
-        """Until a shutdown is requested; returns the exit status. Raises ListenError, CannotStartError."""
+        """Runs until shutdown; returns the exit status. Raises ListenError, CannotStartError."""
         parts = self._parts
         config, log = parts.config, parts.log
         with shutdown_signals(config, parts.lifecycle, log), short_pauses():
@@ -95,7 +94,7 @@ class Life:
             metrics_listeners = self._metrics_listeners()
             log.notice("Server initialized")
             reserve = mmap(-1, _RESERVE_BYTES, MAP_PRIVATE | MAP_ANONYMOUS)
-            parts.memory.started()  # what is there before that is not data
+            parts.memory.started()  # memory used up to here does not count as data
             try:
                 await self._serve(bus_listeners, metrics_listeners, pid_file)
             except* MemoryError:
@@ -109,7 +108,7 @@ class Life:
         return parts.lifecycle.exit_status
 
     def _save_without_memory(self) -> None:
-        """What can still be done when the system gives no more memory: say so, and save as SHUTDOWN does."""
+        """After a MemoryError: logs it, and tries to save as SHUTDOWN does."""
         parts = self._parts
         parts.lifecycle.exit_status = 1
         used = human(parts.memory.look().used_bytes)
@@ -144,7 +143,7 @@ class Life:
             raise self._failed
 
     async def _start(self, nursery: trio.Nursery, bus_listeners: list[socket.socket]) -> None:
-        """Loads the data, then goes on as a node that has them."""
+        """Loads the data, then starts the remaining services."""
         parts = self._parts
         try:
             await load_data(parts)
@@ -154,7 +153,7 @@ class Life:
             return
         if (primary := parts.config[directives.REPLICAOF]) is not None:
             parts.replication.follow(*primary)  # before the first client is served
-        parts.replication.primary.update_guard()  # nor is a write made that needs replicas
+        parts.replication.primary.update_guard()  # and before any write that needs replicas
         parts.loading.ready()
         nursery.start_soon(parts.cron.run)
         nursery.start_soon(parts.moving.run)

@@ -1,4 +1,4 @@
-"""A sentinel's life: no data, no replication; sockets, the sentinel's task, and the end."""
+"""Runs a sentinel: it has no data and no replication, only its sockets and the sentinel task."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from node.base.collector import short_pauses
 from node.sentinel.service import Sentinels
 from node.tls.contexts import TlsError
 
-ROUND_MS = 500  # of the cron: no keys expire here
+ROUND_MS = 500  # the cron's period; it can be long because no keys expire here
 
 
 class SentinelLife:
@@ -24,7 +24,7 @@ class SentinelLife:
         self._manager = ServiceManager(parts.config, parts.log)
 
     async def run(self, pid_file: PidFile) -> int:
-        """Until a shutdown is requested; returns the exit status. Raises ListenError, CannotStartError."""
+        """Runs until shutdown; returns the exit status. Raises ListenError, CannotStartError."""
         parts = self._parts
         config, log = parts.config, parts.log
         parts.cron.round_ms = ROUND_MS

@@ -1,6 +1,6 @@
-"""SIGTERM and SIGINT: the node ends in good order, and at once for whoever sends SIGINT twice.
+"""SIGTERM and SIGINT shut the node down cleanly; a second SIGINT exits immediately.
 
-SIGHUP, which a closing terminal and logrotate send, means nothing: the log file is opened anew for each line.
+SIGHUP, which a closing terminal and logrotate send, is ignored: the log file is reopened for each line.
 
 The handlers are Python's own and not trio's, so that the second SIGINT works even while a command keeps the
 loop busy.
@@ -24,9 +24,9 @@ from node.server.shutdown import Lifecycle, ShutdownOptions
 
 @contextmanager
 def shutdown_signals(config: Config, lifecycle: Lifecycle, log: Log) -> Iterator[None]:
-    """While this is entered, from a trio task, signals request a shutdown, and SIGHUP is ignored."""
+    """Inside this context, signals request a shutdown and SIGHUP is ignored. Enter it from a trio task."""
     token = trio.lowlevel.current_trio_token()
-    asked: list[str] = []  # requests that the loop has not come to yet
+    asked: list[str] = []  # requests that the loop has not handled yet
 
     def request(options: ShutdownOptions) -> None:
         asked.clear()

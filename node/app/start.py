@@ -39,7 +39,7 @@ def start(argv: list[str]) -> int:
     if argv[:1] == ["check-rdb"]:
         return _check_rdb(argv[1:])
     if argv[:1] == ["check-aof"]:
-        from node.persistence.aof import check as check_aof  # a node that runs needs none of it
+        from node.persistence.aof import check as check_aof  # a running node does not need it
 
         return check_aof.main(argv[1:], print, _agrees)
     if argv[:1] == ["together"]:
@@ -67,7 +67,7 @@ def _check_rdb(argv: list[str]) -> int:
     if len(argv) != 1 or argv[0].startswith("--"):
         print("Usage: shoal-node check-rdb FILE", file=sys.stderr)
         return 1
-    from node.rdb.check import check_file  # a node that runs needs none of it
+    from node.rdb.check import check_file  # a running node does not need it
 
     try:
         return check_file(argv[0], print)
@@ -85,14 +85,14 @@ def _agrees(question: str) -> bool:
 
 
 def serve(startup: Startup, given: bool) -> int:
-    """Runs a node of this configuration; returns the exit status."""
+    """Runs a node with this configuration; returns the exit status."""
     config = startup.config
     log = open_log(config, lambda: "X" if startup.as_sentinel else "M")
     banner.say_starting(log, given)
     banner.say_unserved(log, config)
     pid_file = PidFile(config, log)
     try:
-        with undisturbed():  # nearly all that is made stays
+        with undisturbed():  # no garbage collection: nearly all new objects stay alive
             node = Node(config, startup.others, as_sentinel=startup.as_sentinel)
         return trio.run(node.run, pid_file)
     except ConfigFileError as wrong:

@@ -1,18 +1,17 @@
-"""Several nodes at once: the modules are imported one time, and each node is a fork of that.
+"""Starts several nodes at once: the modules are imported once, and each node is forked from that process.
 
     python -m node together [FILE [--sentinel]]...
 
-Imports are most of what a start costs. So `ctl cluster create` lets one process do them for all nodes of this
-machine, and their memory is shared as long as nobody writes to it.
+Imports take most of the startup time. So `ctl cluster create` lets one process do them for all nodes on this
+machine, which share that memory until they write to it.
 
-Without names of configuration files these words come from standard input, each with a zero byte behind it,
-and one more behind the last: who starts this process need not know them before it has done its imports. A
-blank word behind `together` makes room for what `ps` shall show of each node.
+If no configuration file is given, the arguments come from standard input: each ends with a zero byte, and one
+more zero byte ends the list. So the parent need not know them until the imports are done. A blank argument
+after `together` reserves space for each node's command line in `ps`.
 
-For each file a node is forked, in a session of its own, that appends what it prints to node.log
-beside the file. The ids of the processes are printed, a line each, and then each node waits for one byte from
-standard input before it begins. So whoever starts them can note them down first, and where it ends before
-that, so do they.
+For each file a node is forked, in its own session, with its output appended to node.log next to the file. The
+process ids are printed, one per line, and each node waits for one byte from standard input before it starts.
+So the parent can record the ids first; if it exits before that, so do the nodes.
 """
 
 from __future__ import annotations
@@ -27,29 +26,29 @@ from importlib import import_module
 from node.commands import load_all, load_for_sentinels
 
 LOG = "node.log"
-_ARG_START, _ARG_END = 45, 46  # which fields of /proc/self/stat behind the name, from 0
+_ARG_START, _ARG_END = 45, 46  # field indexes in /proc/self/stat, counted from 0 after the process name
 
 
 def start_together(words: Sequence[str], start: Callable[[list[str]], int]) -> int:
-    """Returns in each node, with what `start` returns; the process that forks them ends here."""
+    """Returns the result of `start` in each forked node; the forking process exits here."""
     load_all()
-    import_module("node.app.wire_slot_migration")  # each node of a cluster would do so for itself
+    import_module("node.app.wire_slot_migration")  # otherwise each cluster node would import it itself
     nodes = _by_node([word for word in words if word.strip()] or _words())
     if any("--sentinel" in arguments for arguments in nodes):
         load_for_sentinels()
         import_module("node.app.wire_sentinel")
-    gc.freeze()  # a collection would write to what is shared
+    gc.freeze()  # a collection would write to the shared pages
     for arguments in nodes:
         sys.stdout.flush()
         pid = os.fork()
         if pid == 0:
             return _become(arguments, start)
         print(pid, flush=True)
-    os._exit(0)  # at once: nothing is to be tidied
+    os._exit(0)  # at once: there is nothing to clean up
 
 
 def _words() -> list[str]:
-    """Those that standard input holds; none when it ends before."""
+    """Reads the arguments from standard input; empty if the input ends before the terminator."""
     words = b""
     while not words.endswith(b"\0\0"):
         piece = os.read(0, 65536)
@@ -60,7 +59,7 @@ def _words() -> list[str]:
 
 
 def _by_node(words: Sequence[str]) -> list[list[str]]:
-    """The arguments of each: a file, and --sentinel if that follows."""
+    """Groups the arguments by node: a file, and --sentinel if that follows."""
     nodes: list[list[str]] = []
     for word in words:
         if word == "--sentinel" and nodes:
@@ -87,7 +86,7 @@ def _become(arguments: list[str], start: Callable[[list[str]], int]) -> int:
 
 
 def _show(arguments: Sequence[str]) -> None:
-    """Makes `ps` show this node's command alone, in the memory where the arguments of all stand."""
+    """Makes `ps` show only this node's command, by overwriting the process's argument memory."""
     with open("/proc/self/stat", "rb") as stat:
         fields = stat.read().rpartition(b")")[2].split()
     begin, end = int(fields[_ARG_START]), int(fields[_ARG_END])

@@ -1,4 +1,4 @@
-"""The append-only file with the parts of the node it concerns: made, loaded from, told of in INFO."""
+"""Wires the append-only file into the node: creating it, loading it, and its INFO fields."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def end_at_once(log: Log) -> Callable[[str], None]:
-    """What ends the process when to go on would break a promise."""
+    """A callback that exits the process when continuing could lose acknowledged writes."""
 
     def die(why: str) -> None:
         log.warning(why)
@@ -32,7 +32,7 @@ def end_at_once(log: Log) -> Callable[[str], None]:
 
 
 def make_aof(node: Parts) -> Aof:
-    """The AOF service with its writer, and what they and replication are to each other."""
+    """Creates the AOF service and its writer, and connects them to replication."""
     config, log, after, reactor, replication = (
         node.config,
         node.log,
@@ -74,7 +74,7 @@ def make_aof(node: Parts) -> Aof:
 
 
 def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
-    """What loads the files of an AOF into the node."""
+    """Creates a Replay that loads the files of an AOF into the node."""
     session = Session(0, node.new_call(), Gone(), b"", b"")
     session.from_primary = True
     session.update_guard()
@@ -97,7 +97,7 @@ def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
 
 
 async def load_aof(node: Parts) -> bool:
-    """Makes the data set of the AOF's; False when there is none. Raises AofError."""
+    """Loads the data set from the AOF; False if there is no AOF. Raises AofError."""
     cut = node.config[directives.AOF_LOAD_TRUNCATED]
     found = await load_directory(node.aof.directory, node.loading, new_replay(node), cut_torn_tail=cut)
     node.replication.choose_expiry()
@@ -107,10 +107,10 @@ async def load_aof(node: Parts) -> bool:
 
 
 def reload_aof(node: Parts) -> None:
-    """DEBUG LOADAOF: the data set is what the files of the AOF make it, and nobody is told of a change.
+    """DEBUG LOADAOF: replaces the data set with the AOF's contents, without propagating any change.
 
-    Raises AofError while they do not hold all. When they cannot be loaded the process ends: what is in memory
-    then is nobody's data, and must not be saved.
+    Raises AofError if the files do not hold all the data yet. If they cannot be loaded, the process exits:
+    the data in memory is then incomplete, and must not be saved.
     """
     aof, after, log = node.aof, node.after, node.log
     aof.write_all()
@@ -133,7 +133,7 @@ def reload_aof(node: Parts) -> None:
 
 
 def aof_fields(aof: Aof) -> Sources:
-    """Of INFO persistence."""
+    """Fields of INFO persistence."""
     rewrites, writer = aof.rewrites, aof.writer
 
     return {
@@ -151,7 +151,7 @@ def aof_fields(aof: Aof) -> Sources:
 
 
 def running_aof_fields(aof: Aof) -> Fields:
-    """Of INFO persistence, while there is an AOF."""
+    """Fields of INFO persistence that appear only while the AOF is on."""
     if not aof.is_on:
         return []
     writer = aof.writer

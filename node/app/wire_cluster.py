@@ -29,7 +29,7 @@ ALWAYS = "always"
 
 @cache
 def run_of_machine() -> str:
-    """A name that changes when the machine starts; "" where there is none."""
+    """An id that changes with every boot of the machine; "" if the system has none."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     except OSError:
@@ -37,7 +37,7 @@ def run_of_machine() -> str:
 
 
 class DataHost:
-    """Answers what the gossip core asks of the data beside it (gossip.settings.Host)."""
+    """Answers the gossip core's questions about the node's data (gossip.settings.Host)."""
 
     def __init__(self, clock: Clock, databases: list[Database], replication: Replication, aof: Aof) -> None:
         self._clock = clock
@@ -128,7 +128,7 @@ def cluster_deps(parts: Parts) -> ClusterDeps:
 
 
 def end_lost_waits(blocking: Blocking, router: Router) -> None:
-    """Redirects those who wait for keys that will not come to be here: their slots have moved away."""
+    """Redirects clients that are blocked on keys whose slots have moved away."""
 
     def verdict(session: Session, keys: list[bytes]) -> bytes | None:
         command = session.last_command
@@ -139,10 +139,10 @@ def end_lost_waits(blocking: Blocking, router: Router) -> None:
 
 
 def count_keys(session: Session, command: Command, keys: list[bytes]) -> int:
-    """How many of a request's keys exist: for routing in a slot on the move."""
+    """How many of a request's keys exist, for routing in a migrating or importing slot."""
     call = session.call
     databases = [session.database] * len(keys)
-    if isinstance(command, Whole):  # a transaction may select others on its way
+    if isinstance(command, Whole):  # a transaction may SELECT other databases
         databases = command.databases[1:]
     return sum(
         database.peek(key, key_slot(key), call.now_ms) is not None

@@ -1,4 +1,4 @@
-"""What happens to commands: the gates they pass, who is told of what they did, who waits for what they do."""
+"""Wires up command dispatch: the gates that commands pass, and the services that react to commands."""
 
 from __future__ import annotations
 
@@ -71,8 +71,8 @@ def _redirecting(parts: Parts) -> Gate:
 
 
 def _follow_settings(parts: Parts) -> None:
-    """Databases get the thresholds of compact collections, and the cron its effort, now and whenever CONFIG
-    SET changes them.
+    """Applies the compact encoding limits to the databases and the expiry effort to the cron, now and on
+    every CONFIG SET.
     """
 
     def apply() -> None:

@@ -1,4 +1,4 @@
-"""Where memory is looked after: when keys may be evicted, and what of the memory taken does not count."""
+"""Wires up eviction: when keys may be evicted, and which memory does not count towards maxmemory."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def make_eviction(parts: Parts) -> Eviction:
 
 
 def _may_evict(parts: Parts) -> bool:
-    """Not while others rely on the data as they are, and on a replica perhaps never."""
+    """False while the data must not change, and on a replica with replica-ignore-maxmemory."""
     if parts.is_replica() and parts.config[directives.REPLICA_IGNORE_MAXMEMORY]:
         return False
     if Guard.LOADING in parts.guards or Guard.PAUSED in parts.guards or parts.after.in_unit:
@@ -47,6 +47,6 @@ def _may_evict(parts: Parts) -> bool:
 
 
 def _not_counted_bytes(parts: Parts) -> int:
-    """Memory that more eviction would only make more of."""
+    """The size of the replica and AOF buffers, which evicting more keys would only grow."""
     replicas = sum([each.session.transport.output_bytes() for each in parts.replication.replicas])
     return replicas + parts.aof.writer.buffer_bytes

@@ -1,4 +1,4 @@
-"""What is counted, timed and told of a node: INFO's fields, metrics, monitors, and the events of LATENCY."""
+"""Wires up a node's observability: INFO's fields, metrics, monitors, and LATENCY events."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _THREADED = (
 
 
 def observe(parts: Parts) -> Callable[[], Iterator[str]]:
-    """Wires it, and returns what makes the metrics endpoint's page."""
+    """Wires the observers; returns the function that generates the metrics page."""
     parts.timing.on_slow += [parts.command_log.hear_slow, parts.latency.hear]
     parts.cron.every_second += [parts.memory.sample, parts.tls.every_second]
     parts.cron.on_expired.append(lambda took_ms: parts.latency.add(b"expire-cycle", took_ms))
@@ -47,13 +47,13 @@ def observe(parts: Parts) -> Callable[[], Iterator[str]]:
 
 
 def _cluster_info(parts: Parts) -> dict[str, str]:
-    """What CLUSTER INFO tells, nothing outside of clusters."""
+    """The fields of CLUSTER INFO; empty outside a cluster."""
     lines = cluster_lines(parts.cluster) if parts.cluster is not None else []
     return dict(line.split(":", 1) for line in lines)
 
 
 def _tell_in_info(parts: Parts) -> None:
-    """Who tells which fields of INFO, in Redis's order."""
+    """Registers the sources of INFO's fields, in Redis's order."""
     info = parts.info
     clients = ClientsSurvey(parts.clients.sessions, parts.clock)
     parts.cron.every_round.append(clients.step)
@@ -111,7 +111,7 @@ def _tell_in_info(parts: Parts) -> None:
 
 
 def _engines(used_bytes: int) -> Fields:
-    """Lua is the only one, and no module: there is no interface that has a version or takes memory."""
+    """Lua is the only engine and is built in, so there is no ABI version and no memory overhead."""
     return [
         ("engines_count", 1),
         ("engines_total_used_memory", used_bytes),
@@ -188,7 +188,7 @@ def _tell_of_cluster(info: Info, cluster: Cluster | None, migrations: Migrations
 
 
 def _count_by_slot(parts: Parts) -> None:
-    """Counters by slot, as long as they are wanted."""
+    """Keeps per-slot counters while cluster-slot-stats-enabled is on."""
     if parts.cluster is None:
         return
     counters, dispatcher = parts.slot_counters, parts.dispatcher

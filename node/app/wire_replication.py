@@ -1,4 +1,4 @@
-"""Replication with the parts of the node it concerns."""
+"""Wires replication into the node."""
 
 from __future__ import annotations
 
@@ -52,14 +52,14 @@ def make_replication(parts: Parts) -> Replication:
 
 
 def _expected_replicas(parts: Parts) -> int | None:
-    """Those that the cluster knows of and can reach."""
+    """The number of our replicas that the cluster knows and can reach."""
     if parts.cluster is None:
         return None
     return sum(not each.unreachable for each in parts.cluster.core.state.me.replicas)
 
 
 def _replace_primary(parts: Parts) -> None:
-    """Our primary has lost its data, and we have them: see replica-refuse-empty-primary."""
+    """Forces a fail-over when our primary has lost data that we have: see replica-refuse-empty-primary."""
     if parts.cluster is None:
         return
     try:

@@ -1,5 +1,5 @@
-"""What a change of the slot map, or a fault on purpose, means to those who wait, listen and talk to peers,
-and how peers are talked to.
+"""Applies slot map changes and injected faults to blocked clients, subscribers, and the links to other
+nodes.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ def wire_routes(parts: Parts) -> None:
 
 
 def _follow_routes(parts: Parts, cluster: Cluster) -> None:
-    """Looks after those who wait for keys, but later: a command may be running."""
+    """Handles a change of routes. Clients are updated later, by timers, because a command may be running."""
     parts.replication.primary.confirmation.lead(cluster.core.ok)
     parts.replication.follower.hold(held=not cluster.core.copies.may_follow)
     parts.replication.withhold(withheld=not cluster.core.copies.may_feed)
-    parts.replication.primary.send_now()  # orders about slots, which peers hear of now
+    parts.replication.primary.send_now()  # slot commands must reach replicas now, as peers learn of them
     if parts.migrations is not None:
         parts.migrations.routes_changed()
     if parts.slot_counters.totals is not None:
@@ -40,7 +40,7 @@ def _follow_routes(parts: Parts, cluster: Cluster) -> None:
 
 
 def _let_faults_reach(parts: Parts) -> None:
-    """Where faults on purpose (DEBUG FAULT) take effect."""
+    """Connects injected faults (DEBUG FAULT) to the links that they affect."""
     faults, follower = parts.faults, parts.replication.follower
 
     def leave_primary(_peers: frozenset[str]) -> None:

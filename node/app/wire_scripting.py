@@ -1,4 +1,4 @@
-"""What scripts and functions ask of the rest of the node, and who keeps the functions."""
+"""Wires scripts, functions and the script debugger into the node."""
 
 from __future__ import annotations
 
@@ -65,12 +65,12 @@ def _wire_debugger(parts: Parts) -> None:
 
 
 def _is_full(parts: Parts) -> bool:
-    """Asked while Guard.MEMORY is held; inside of a transaction nothing can be evicted, so that is all."""
+    """Called while Guard.MEMORY is set. Inside a transaction nothing can be evicted, so memory stays full."""
     return parts.after.in_unit or parts.eviction.is_full()
 
 
 def _serve_others(parts: Parts, running: Session) -> None:
-    """While a command of `running` runs for long: the dispatcher is entered again, in its midst."""
+    """Serves other clients during a long command of `running`; this re-enters the dispatcher."""
     pushes = parts.pushes
     current, held = pushes.current, pushes.held[:]
     pushes.held.clear()

@@ -1,4 +1,4 @@
-"""A sentinel with the parts of the process it needs."""
+"""Wires a sentinel to the parts of the process that it needs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CRASHED = 99
 
 
 def make_sentinels(parts: Parts, lines: Sequence[Line]) -> Sentinels:
-    """`lines` are those that begin with `sentinel`. Raises ConfigFileError."""
+    """`lines` are the configuration lines that start with `sentinel`. Raises ConfigFileError."""
 
     def secure(plain: socket.socket) -> TlsSocket | None:
         client = parts.tls.to_primary()

@@ -1,4 +1,4 @@
-"""What atomic slot migration needs of the rest of the node, and where it is hung in."""
+"""Wires atomic slot migration into the node."""
 
 from __future__ import annotations
 
@@ -121,8 +121,8 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
 
 
 def _when_replicated(replication: Replication, then: Callable[[], None]) -> None:
-    """Calls back when all replicas that say how far they are have what was told until now, and at least as
-    many as writes need.
+    """Calls `then` when all online replicas that send ACKs have acknowledged the current offset, and at least
+    as many replicas as writes require.
     """
     online = [each for each in replication.primary.replicas.online() if each.acknowledges]
     count = max(len(online), replication.primary.confirmation.required)
