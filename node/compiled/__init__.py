@@ -1,1 +1,1 @@
-"""What serves clients, and what Python code uses of the engine: see README.md beside this file."""
+"""The compiled code that serves clients, and Python's interface to the engine: see README.md."""

@@ -1,9 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Connections come and go.
+"""Accepts and closes connections.
 
-Applications in PHP and on serverless platforms connect for each of their requests. Python takes longer to make a connection, a
-session and what belongs to them than the kernel takes for the socket. So it makes them once, as a model, and the `Entrance` copies
-that. What is not ordinary is Python's: TLS, a client that is refused, and the end of one for which Python has run a command.
+PHP and serverless applications connect for every request. Python takes longer to create a connection, a
+session and their parts than the kernel takes for the socket. So Python creates them once, as a template
+(`_model`), and `Entrance` copies that. Python handles the unusual cases: TLS, refused clients, and closing a
+connection for which Python has run a command.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -66,7 +67,7 @@ cdef enum:
     TEXT_BYTES = 64
 
 
-cdef struct Places:  # beside those of places.pxd
+cdef struct Places:  # attribute offsets, in addition to those in places.pxd
     Py_ssize_t parser, socket
     Py_ssize_t address, local_address, created, is_plain, closing
     Py_ssize_t session, databases
@@ -91,13 +92,15 @@ cdef bytes _written(const sockaddr_storage* address):
         text[size - 2], text[size - 1] = c"]", c":"
     else:
         return None
-    size += write_integer(&text[size], ntohs((<sockaddr_in*> address).sin_port))  # at the same place in both
+    size += write_integer(&text[size], ntohs((<sockaddr_in*> address).sin_port))  # same offset in IPv6
     return PyBytes_FromStringAndSize(text, size)
 
 
 def accept(int listener, bytes local_address, int most, Entrance entrance, other not None) -> None:
-    """Takes up to `most` connections. Those that no entrance admits go to `other`, with their descriptor (which does not block),
-    the peer's address and our own. That is `local_address`, unless the listener has several. Raises OSError.
+    """Accepts up to `most` connections. Raises OSError.
+
+    A connection that `entrance` does not admit goes to `other`, with its non-blocking descriptor, the peer's
+    address and the local address. The local address is `local_address`, unless the listener has several.
     """
     cdef sockaddr_storage address
     cdef socklen_t size
@@ -107,7 +110,7 @@ def accept(int listener, bytes local_address, int most, Entrance entrance, other
     polled.fd, polled.events = listener, POLLIN
     for taken in range(most):
         if taken and poll(&polled, 1, 0) <= 0:
-            return  # an accept that finds nobody costs ten times as much: it makes a socket first
+            return  # a failing accept costs ten times as much as poll: it creates a socket first
         size = sizeof(address)
         fd = accept4(listener, <sockaddr*> &address, &size, SOCK_NONBLOCK | SOCK_CLOEXEC)
         if fd < 0:
@@ -124,7 +127,7 @@ def accept(int listener, bytes local_address, int most, Entrance entrance, other
 
 
 cdef object _copy(object model):
-    """Of an object that has nothing but `__slots__`. Empty containers are made anew; all else is shared."""
+    """Copies an object that has only `__slots__`. Empty containers are recreated; the rest is shared."""
     cdef object made = allocated(Py_TYPE(model), 0)
     cdef PyObject* value
     cdef PyObject* kind
@@ -146,8 +149,9 @@ cdef class Entrance:
     """One per node."""
 
     def __init__(self, Plane plane not None, int epoll, dict sources not None, clients, make_model, gone):
-        """`epoll` and `sources` are the reactor's. `make_model` gives what `_model`, `_most` and `_is_admitted` are; `gone` is the
-        transport of a session that has ended.
+        """`epoll` and `sources` are the reactor's. `make_model` returns `_model`, `_most` and `_is_admitted`.
+
+        `gone` is the transport given to a closed session.
         """
         self._epoll, self._sources, self._make_model, self._gone = epoll, sources, make_model, gone
         self._sessions, self._next_ids = clients.sessions, clients.next_ids
@@ -155,7 +159,7 @@ cdef class Entrance:
         plane.entrance = self
 
     def forget(self):
-        """To be called when a new connection would be another than before."""
+        """Discards the template. Call it when new connections must differ from earlier ones."""
         self._is_known = False
 
     cdef bint _has_model(self) except -1:
@@ -165,7 +169,7 @@ cdef class Entrance:
         return self._model is not None
 
     cdef bint admit(self, int fd, bytes address, bytes local_address) except -1:
-        """Makes a served connection of a descriptor; False when that is Python's."""
+        """Creates and registers a connection for a descriptor; False if Python must do it."""
         cdef object connection, session, call, number, now_ms
         cdef epoll_event event
         if not self._has_model() or len(self._sessions) >= self._most:
@@ -198,7 +202,7 @@ cdef class Entrance:
         return True
 
     cdef bint dismiss(self, object connection) except -1:
-        """Ends a connection whose client has closed it; False when that is Python's."""
+        """Closes a connection after its client has hung up; False if Python must do it."""
         cdef object session = <object> read(connection, at.connection_session)
         cdef int fd = fd_of(connection)
         if (
@@ -211,14 +215,14 @@ cdef class Entrance:
             or not is_steady(connection)
         ):
             return False
-        epoll_ctl(self._epoll, EPOLL_CTL_DEL, fd, NULL)  # a child that saves may have the socket, too
+        epoll_ctl(self._epoll, EPOLL_CTL_DEL, fd, NULL)  # a saving child process may still hold the socket
         close(fd)
         del self._sessions[<object> read(session, at.session_id)]
         del self._sources[<object> read(connection, at.connection_fd)]
         write(connection, at.connection_fd, -1)
         write(session, own.closing, True)
         write(session, at.session_transport, self._gone)
-        del (<object> read(session, at.session_call)).session  # so no cycle stays
+        del (<object> read(session, at.session_call)).session  # breaks the reference cycle
         return True
 
 

@@ -1,7 +1,7 @@
 """Attributes of Python objects at the speed of C.
 
-A class with `__slots__` keeps each attribute at a fixed place in its objects, and the class's descriptors say where.
-Compiled code reads and writes there what it needs for every request; Python code goes on seeing ordinary attributes.
+A class with `__slots__` stores each attribute at a fixed offset, which its descriptor reveals. Compiled code
+uses these offsets for the attributes it needs on every request; Python code still sees ordinary attributes.
 """
 
 from cpython.long cimport PyLong_AsLongLong, PyLong_FromLongLong

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""Where attributes are kept: see attributes.pxd."""
+"""Finds the offsets of attributes: see attributes.pxd."""
 
 
 cdef extern from *:
@@ -24,7 +24,7 @@ cdef bint is_placed(type owner, str name) except -1:
 
 
 cdef Py_ssize_t place_of(type owner, str name) except -1:
-    """Where objects of `owner` keep the attribute `name`, which must be in its `__slots__`. Raises TypeError."""
+    """The offset of attribute `name` in instances of `owner`. Raises TypeError if not in `__slots__`."""
     descriptor = getattr(owner, name)
     if not is_placed(owner, name):
         raise TypeError(f"{owner.__name__}.{name} is not in __slots__")

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The session whose requests are served: what the plane has to know of it, and what is noted in it."""
+"""Binds the plane to the session being served: loads the session's state, and updates its statistics."""
 
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from cpython.list cimport PyList_GET_SIZE
@@ -11,7 +11,7 @@ from node.compiled.plane cimport Native, Plane
 
 
 cdef bint bind(Plane plane, object session) except -1:
-    """Looks at a session and its database; whether its requests are all Python's now, as `plane.is_guarded` says from here on."""
+    """Loads a session's state and database. Sets and returns `is_guarded`: its requests must go to Python."""
     cdef Py_ssize_t others
     cdef object call = <object> read(session, at.session_call)
     plane.session = <PyObject*> session
@@ -44,7 +44,7 @@ cdef bint bind(Plane plane, object session) except -1:
 
 
 cdef int end_caching(Plane plane, object session, Native native) except -1:
-    """A command is over that CLIENT CACHING may have held for."""
+    """Clears CLIENT CACHING after the command that it applied to."""
     if not native.command.name.startswith(b"CLIENT|"):
         session.tracked.caching = False
         bind(plane, session)
@@ -52,7 +52,7 @@ cdef int end_caching(Plane plane, object session, Native native) except -1:
 
 
 cdef int set_time(Plane plane, object session) except -1:
-    """Python is to run something for the session."""
+    """Sets the time in the session's call, before Python runs something for it."""
     write(<object> read(session, at.session_call), at.call_now, plane.now_ms)
     return 0
 

@@ -6,12 +6,12 @@ cimport cython
 
 @cython.auto_pickle(False)
 cdef class Block:
-    """Returned by a handler in place of a reply: the session waits.
+    """Returned by a handler instead of a reply: the session blocks.
 
-    `deadline_ms` is Unix time, None for ever; `timed_out` makes the reply for that case, `cancel` is called
-    in any case when the wait ends, so that whoever would have answered forgets it. With `retry` the request
-    itself is run again when the session resumes. CLIENT UNBLOCK can end a wait that `may_time_out`, even one
-    without a deadline. `timer` is set by whoever watches the deadline.
+    `deadline_ms` is Unix time, None for no timeout; `timed_out` builds the reply on timeout. `cancel` is
+    called however the wait ends, so that the code that would have answered drops it. With `retry`, the
+    request runs again when the session resumes. CLIENT UNBLOCK can end a wait that `may_time_out`, even one
+    without a deadline. `timer` is set by the code that watches the deadline.
     """
 
     def __init__(self, bytes kind not None, deadline_ms, timed_out, cancel, bint retry=False, bint may_time_out=True):

@@ -6,6 +6,6 @@ from libc.stdint cimport int64_t
 cdef class CallCounts:
     cdef readonly int64_t calls, total_ns
     cdef public int64_t failed, rejected
-    cdef int64_t** _rows  # NULL while no call was timed
+    cdef int64_t** _rows  # NULL until a call is timed
 
     cdef void count(self, int64_t elapsed_ns, int calls) noexcept

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What calls of a command have cost: how many there were, and how long they took.
+"""Per-command statistics: the number of calls and their durations.
 
-Times are counted in steps of 1/128 of their power of two, as redis-server does. A power's steps are a row, which takes memory
-when the first call is in it: most commands need a handful.
+As in redis-server, the histogram has 128 steps per power of two. Each power is a row, allocated when the
+first call falls into it: most commands need only a few.
 """
 
 from cpython.list cimport PyList_GET_SIZE
@@ -21,23 +21,23 @@ cdef enum:
     STEP_BITS = 7
     STEPS = 1 << STEP_BITS
     ROWS = 35
-    NS_MAX = 2199023255551  # 2 ** 41 - 1: what takes half an hour and more is counted as that
+    NS_MAX = 2199023255551  # 2 ** 41 - 1, over half an hour: longer calls are clamped to this
     MICROSECOND_ROW = 3  # up to 1023 nanoseconds
     LINE_BYTES_MAX = 192
 
 
 cdef inline int _row_of(int64_t elapsed_ns) noexcept nogil:
-    """The first has the times up to 127 nanoseconds, the next those up to 255, 511, …"""
+    """Row 0 holds times up to 127 nanoseconds, the next rows up to 255, 511, …"""
     return 63 - leading_zeros(elapsed_ns >> STEP_BITS << 1 | 1)
 
 
 cdef inline int64_t _highest_ns(int row, int step) noexcept nogil:
-    """Of the times that are counted there."""
+    """The longest time counted in this step."""
     return step if not row else (<int64_t> (STEPS + step + 1) << row - 1) - 1
 
 
 cdef class CallCounts:
-    """Of one command: `calls` were run, of which `failed` ended with an error; others were `rejected` before."""
+    """One command's counts: `calls` ran, `failed` of them with an error; `rejected` ones never ran."""
 
     def __dealloc__(self):
         self.forget()
@@ -52,7 +52,7 @@ cdef class CallCounts:
             self._rows = NULL
 
     cdef void count(self, int64_t elapsed_ns, int calls) noexcept:
-        """So many calls took so long together."""
+        """Counts `calls` calls that took `elapsed_ns` in total."""
         cdef int64_t each_ns = min(elapsed_ns // calls, <int64_t> NS_MAX)
         cdef int row = _row_of(each_ns)
         self.calls += calls
@@ -66,11 +66,11 @@ cdef class CallCounts:
         self._rows[row][each_ns >> (row - 1 if row else 0) & STEPS - 1] += calls
 
     def add(self, int64_t elapsed_ns) -> None:
-        """A call took so long."""
+        """Counts one call."""
         self.count(elapsed_ns, 1)
 
     def told(self) -> str:
-        """As INFO commandstats has it."""
+        """The counts as formatted in INFO commandstats."""
         cdef char[LINE_BYTES_MAX] line
         cdef double each_us = self.total_ns / 1000.0 / max(1, self.calls)
         cdef int size = snprintf(
@@ -81,7 +81,7 @@ cdef class CallCounts:
         return line[:size].decode("ascii")
 
     def percentiles_ns(self, wanted) -> list[int]:
-        """For each percentage, in their order, a time that so many calls did not exceed; there must have been one."""
+        """The latency at each percentile in `wanted`, in order. Requires at least one call."""
         cdef list found = []
         cdef int64_t rank, passed
         cdef int row, step
@@ -100,7 +100,7 @@ cdef class CallCounts:
         return found
 
     def histogram_us(self) -> list[tuple[int, int]]:
-        """(microseconds, calls that took no longer), by powers of two; those that add no call are left out.
+        """(microseconds, cumulative calls), by powers of two; buckets that add no call are omitted.
 
         A microsecond has 1024 nanoseconds here, as in redis-server.
         """
@@ -118,7 +118,7 @@ cdef class CallCounts:
 
 
 def those_called(list counts not None, list commands not None):
-    """Of commands, whose `counts` stand at the same places, those that clients have asked for."""
+    """The commands that clients have called. `counts` is parallel to `commands`."""
     cdef CallCounts each
     cdef Py_ssize_t at
     cdef list found = []

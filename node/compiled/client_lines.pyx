@@ -1,8 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A session as CLIENT LIST, CLIENT INFO and the log show it: one line of `name=value` fields. And which sessions are worth a look.
+"""Formats a session for CLIENT LIST, CLIENT INFO and the log, as one line of `name=value` fields. Also finds
+the sessions that are not idle.
 
-These are the fields of Redis 7.2, in its order, with `watch`, `tot-cmds` and Valkey's `capa`. What Redis keeps in a fixed reply
-buffer (`rbs`, `rbp`, `obl`) is 0 here: all of a client's output is in the list that `oll` and `omem` describe.
+The fields are those of Redis 7.2, in its order, plus `watch`, `tot-cmds` and Valkey's `capa`. The fields of
+Redis's fixed reply buffer (`rbs`, `rbp`, `obl`) are 0: all output is in the list that `oll` and `omem` show.
 
 Source: https://redis.io/commands/client-list/
 """
@@ -19,14 +20,14 @@ from node.engine.numbers cimport write_integer
 import sys
 
 FLAGS = b"bcdeirtuxABEIMNOPRSTU"
-"""The letters that `flags` may have, here or at Redis and Valkey."""
+"""The letters that `flags` may contain, here or in Redis and Valkey."""
 
 LISTED_AT_ONCE = 400
-"""More clients than these take a millisecond: CLIENT LIST lets others be served between them."""
+"""Listing this many clients takes a millisecond, so CLIENT LIST serves others between such batches."""
 
 cdef enum:
     DIGITS_MAX = 20
-    SESSION_BYTES = 1500  # what a connection with nothing to read or send takes (session, call, connection, parser), measured
+    SESSION_BYTES = 1500  # measured memory of an idle connection (session, call, connection, parser)
 
 cdef Buffer _out
 
@@ -80,7 +81,7 @@ cdef int _put_flags(session) except -1:
 
 
 cdef bint _is_at_rest(session) except -1:
-    """Whether its connection holds no input and no output, as most do."""
+    """Whether the session's connection has no buffered input or output, which is the usual case."""
     cdef object transport = session.transport
     return (
         is_a(transport, at.connection)
@@ -132,12 +133,12 @@ cdef int _put_line(session, int64_t now_ms, list argv) except -1:
 
 
 def not_at_rest(sessions):
-    """Those that may hold input or output, and replicas. Most clients are idle, and asking each took milliseconds."""
+    """Replicas, and sessions that may hold input or output. Most are idle; asking each took milliseconds."""
     return [session for session in sessions if session.is_replica or not _is_at_rest(session)]
 
 
 def count_seen(sessions, int64_t after_ms):
-    """How many have sent something since then."""
+    """How many sessions have sent something since `after_ms`."""
     cdef Py_ssize_t count = 0
     for session in sessions:
         count += <int64_t> session.last_seen_ms > after_ms
@@ -152,7 +153,7 @@ def client_line(session, int64_t now_ms, list argv=None):
 
 
 def client_lines(list sessions not None, int64_t now_ms, caller, list argv):
-    """Each with a line feed behind it; `caller` is running `argv`."""
+    """One line per session, each ending in a line feed; `caller` is running `argv`."""
     _out.size = 0
     for session in sessions:
         _put_line(session, now_ms, argv if session is caller else None)
@@ -161,12 +162,12 @@ def client_lines(list sessions not None, int64_t now_ms, caller, list argv):
 
 
 def session_flags(session):
-    """The letters of `flags`, N when there is nothing to say."""
+    """The letters of `flags`; N if no flag is set."""
     _out.size = 0
     _put_flags(session)
     return _taken()
 
 
 cpdef bytes capabilities(session):
-    """The letters of what the client has declared with CLIENT CAPA."""
+    """The letters for the capabilities that the client declared with CLIENT CAPA."""
     return b"r" if session.follows_redirects else b""

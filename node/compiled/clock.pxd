@@ -1,4 +1,4 @@
-"""What time it is."""
+"""Reads the system clocks."""
 
 from libc.stdint cimport int64_t
 
@@ -12,7 +12,7 @@ cdef extern from "<time.h>" nogil:
 
 
 cdef inline int64_t now_ns() noexcept nogil:
-    """To measure how long something takes."""
+    """Monotonic time, for measuring durations."""
     cdef timespec now
     clock_gettime(CLOCK_MONOTONIC, &now)
     return <int64_t> now.tv_sec * 1000000000 + now.tv_nsec

@@ -1,12 +1,12 @@
 # cython: language_level=3
-"""The time of the turn. The reactor reads it anew in each millisecond, for which Python would take as long as for ten commands."""
+"""The cached time of a turn. The reactor updates it each millisecond; in Python that costs ten commands."""
 
 
 cdef class Clock:
     """`now_ms` is Unix time in milliseconds as of the last `update()`."""
 
     cdef public object now_ms
-    cdef dict __dict__  # so that it can be stopped, by another `update`
+    cdef dict __dict__  # so that the clock can be stopped by replacing `update`
 
     def __init__(self):
         self.update()

@@ -9,15 +9,15 @@ cdef class Counters:
     cdef public int64_t batches, requests
     cdef public int64_t approached_batches, approached_keys
     cdef public int64_t turns, serving_turns, turns_ns
-    cdef int64_t _batches_then  # at the end of the last turn
+    cdef int64_t _batches_then  # `batches` at the end of the last turn
 
     cdef inline void received(self, size_t size) noexcept:
-        """A socket has given so much."""
+        """Counts one read of `size` bytes."""
         self.reads_processed += 1
         self.input_bytes += size
 
     cdef inline void sent(self, size_t size) noexcept:
-        """A socket has taken so much."""
+        """Counts one write of `size` bytes."""
         self.writes_processed += 1
         self.output_bytes += size
 

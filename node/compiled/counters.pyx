@@ -1,11 +1,12 @@
 # cython: language_level=3
-"""What is counted for every request and every turn, where the data plane has it at hand."""
+"""Per-request and per-turn counters, kept where the data plane can update them cheaply."""
 
 
 cdef class Counters:
-    """Reads that brought whole requests are `batches`, of so many `requests` together. Keys that were brought into the
-    processor's cache before their commands ran are `approached_keys`, in `approached_batches`. The reactor's `turns` took `turns_ns`;
-    in `serving_turns` there were requests.
+    """`batches` counts reads that contained complete requests, and `requests` counts those requests.
+
+    `approached_keys` were prefetched into the CPU cache before their commands ran, in `approached_batches`.
+    The reactor's `turns` took `turns_ns` in total; `serving_turns` counts the turns that had requests.
     """
 
     def reset_counters(self) -> None:

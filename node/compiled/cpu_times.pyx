@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""How much time of the processor the process has used, for INFO."""
+"""The CPU time that the process has used, for INFO."""
 
 from libc.stdio cimport snprintf
 

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """The checksum of RDB files and DUMP payloads (`node.rdb.crc64`), eight bytes at a time.
 
-A table says what a byte does to the checksum that has one to eight bytes to go; as the sum is linear, eight look-ups
-together say it of eight bytes. Long data are first folded into 64 bytes (`node/engine/files/folding.h`).
+Eight tables give a byte's effect on the checksum, one for each position in a group of eight bytes. The CRC is
+linear, so eight lookups cover a group. Long input is folded to 64 bytes first: `node/engine/files/folding.h`.
 """
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer

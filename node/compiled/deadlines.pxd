@@ -35,7 +35,7 @@ cdef class Deadlines:
 
 
 cdef inline void put_deadline(object deadlines, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
-    """For who has `Deadlines` as any object, and not the interpreter's lock."""
+    """Calls `Deadlines.put` on an untyped object, without needing the GIL."""
     (<Deadlines> _borrowed(deadlines)).put(key, size, hashed, deadline_ms)
 
 

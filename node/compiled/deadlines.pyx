@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Deadlines that stand in no record: when to look at a hash whose fields expire. Those of keys are in key_deadlines.pyx.
+"""Deadlines stored outside the records: when to check a hash whose fields expire.
 
-The cron asks `due` for the keys whose time has come, a bounded number at a time.
+Key expiry is in key_deadlines.pyx. The cron takes the due keys from `due`, a bounded number at a time.
 
-A table of records says when each key is due. A heap orders these times, each with the hash of its key: 16 bytes, by which
-the record is found. A deadline that is moved or taken back leaves its entry in the heap until its time comes, when no
-record agrees with it any more; when such entries are the most, the heap is made anew.
+A table maps each key to its deadline. A heap orders the deadlines; each 16-byte entry has the key's hash, to
+find its record. A changed or removed deadline leaves a stale entry in the heap, which is dropped when it
+comes due and no record matches it. The heap is rebuilt when most of its entries are stale.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -20,7 +20,7 @@ from node.engine.table cimport find, find_hashed, following, hash_of, insert, re
 
 cdef enum:
     FIRST_ROOM = 8
-    STALE_MIN = 64  # a heap with fewer entries is never worth making anew
+    STALE_MIN = 64  # a smaller heap is never worth rebuilding
 
 
 cdef class Deadlines:
@@ -58,7 +58,7 @@ cdef class Deadlines:
         return True
 
     def absorb(self, Deadlines other not None):
-        """Takes in the deadlines of other keys, which has none then."""
+        """Moves all deadlines out of `other`, which must have different keys."""
         cdef size_t at
         self.at.absorb(other.at)
         self._reserve(self._size + other._size)
@@ -74,7 +74,7 @@ cdef class Deadlines:
         self._size = 0
 
     def due(self, int64_t now_ms):
-        """Takes out keys whose deadline has passed, one at a time; the caller may stop after any."""
+        """Removes and yields the keys whose deadline has passed; the caller may stop at any point."""
         cdef char* record
         while self._size and self._heap[0].ms <= now_ms:
             record = self._top()
@@ -95,7 +95,7 @@ cdef class Deadlines:
     # The heap
 
     cdef char* _top(self) noexcept:
-        """The record that the first entry is for; NULL when its deadline was moved or taken back."""
+        """The record of the top entry; NULL if its deadline was changed or removed."""
         cdef char* record = find_hashed(&self.at.data, self._heap[0].hashed)
         return NULL if record == NULL or integer_of(record) != self._heap[0].ms else record
 
@@ -143,7 +143,7 @@ cdef class Deadlines:
         self._heap[at] = moved
 
     cdef void _refill(self) noexcept nogil:
-        """Makes the heap anew from the table."""
+        """Rebuilds the heap from the table."""
         cdef size_t index = 0, place = 0, at
         cdef char* record = following(&self.at.data, &index, &place)
         self._size = 0
@@ -156,11 +156,11 @@ cdef class Deadlines:
             self._sink(at - 1)
 
     def index_bytes(self):
-        """Memory of the index by time."""
+        """Memory used by the heap."""
         return self._room * sizeof(Due)
 
     def check(self):
-        """Asserts that the heap is one, and that every deadline is in it."""
+        """Asserts the heap order, and that every deadline is in the heap."""
         cdef size_t at
         cdef set filed = set()
         for at in range(self._size):

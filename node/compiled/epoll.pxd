@@ -1,4 +1,4 @@
-"""The kernel's set of sockets to wait for."""
+"""Declarations of the kernel's epoll API."""
 
 from libc.stdint cimport uint32_t, uint64_t
 

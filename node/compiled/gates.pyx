@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What is asked before a request runs here: whether its keys are served, and whether the user may."""
+"""Checks before a request runs here: whether this node serves its keys, and whether the ACL allows it."""
 
 from libc.stdint cimport int64_t
 
@@ -11,7 +11,7 @@ from node.engine.rights cimport Patterns
 
 
 cdef bint place_keys(Plane plane, Native native) noexcept:
-    """Finds the slots of the keys that stand where `native` says; False where they are not all served here."""
+    """Computes the slots of the request's keys; False unless this node serves all of them."""
     cdef int word, slot
     if native.has_one_key or (native.has_only_keys and plane.count == 2):
         slot = slot_of(plane.words[1], plane.sizes[1])
@@ -27,7 +27,7 @@ cdef bint place_keys(Plane plane, Native native) noexcept:
 
 
 cdef bint list_keys(Plane plane, Native native) noexcept:
-    """The keys that `place_keys` has found are in `key_words` then, and those of a script; False where they cannot be told."""
+    """After `place_keys`: completes `key_words` with a script's keys; False if the keys are unknown."""
     cdef int number
     if not is_keyless(native):
         return True
@@ -40,18 +40,18 @@ cdef bint list_keys(Plane plane, Native native) noexcept:
 
 
 cdef int given_keys(Plane plane) noexcept:
-    """How many keys a script is given; -1 when that is no number, or there are fewer words."""
+    """A script's `numkeys`; -1 if it is not a number or exceeds the arguments given."""
     cdef int64_t count
     return <int> count if parse_integer(plane.words[2], plane.sizes[2], &count) and 0 <= count <= plane.count - 3 else -1
 
 
 cdef bint allows(Plane plane, command) except -1:
-    """Whether the session's user may run a command in any way."""
+    """Whether the session's user may run the command with any arguments."""
     return plane.rights.of(command) is True
 
 
 cdef bint may(Plane plane, Native native) except -1:
-    """Whether the session's user may run the request at hand, as far as that can be seen here."""
+    """Whether the session's user may run the current request, as far as compiled code can check."""
     cdef object allowance = plane.rights.of(native.command)
     if allowance is True or allowance is False:
         return allowance
@@ -61,7 +61,7 @@ cdef bint may(Plane plane, Native native) except -1:
 
 
 cdef int find_keys(Request request, const Keys* keys, int* first) noexcept:
-    """Where keys stand that are described so, from `first` on; returns the last place. None where their number is wrong."""
+    """Sets `first` to the first key's index and returns the last key's. A bad key count gives no keys."""
     cdef int last = keys.begin + keys.last if keys.last >= 0 else request.count + keys.last
     cdef int64_t count
     first[0] = keys.begin
@@ -78,7 +78,7 @@ cdef int find_keys(Request request, const Keys* keys, int* first) noexcept:
 
 
 cdef bint _place_some(Plane plane, const Keys* keys) noexcept:
-    """The same of some of them. What is wrong with their number is the handler's to say."""
+    """Like `place_keys`, for one group of keys. The handler reports a bad key count."""
     cdef int word, last
     if keys.is_target:
         for word in range(keys.begin, plane.count - 1):
@@ -86,7 +86,7 @@ cdef bint _place_some(Plane plane, const Keys* keys) noexcept:
                 return False
         return True
     last = find_keys(plane, keys, &word)
-    while word <= last and word < plane.count:  # a range of unknown step would be Python's
+    while word <= last and word < plane.count:  # a range with an unknown step would go to Python
         if not _place_one(plane, keys, word):
             return False
         word += keys.step

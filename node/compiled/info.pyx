@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The text of INFO, written from where things are counted, without an object for a line.
+"""Writes the text of INFO straight from the counters, without an object per line.
 
-`Lines` has the fields that a section always tells: what never changes is kept as text, and each value is read or asked for when
-it is told. Of fields that come and go a function returns names and values.
+`Lines` holds the fields that a section always reports: constant ones are stored as text, and the other values
+are read on each request. Fields that come and go are provided by a function that returns names and values.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -34,7 +34,7 @@ cdef Buffer _out
 
 
 cdef class Source:
-    """Where compiled code finds a field's value, without a function of Python. Called, it returns that value."""
+    """Lets compiled code read a field's value without a Python function. Calling it returns the value."""
 
     def __call__(self):
         return self.value()
@@ -44,13 +44,14 @@ cdef class Source:
 
 
 cdef class Of(Source):
-    """An attribute of an object, or with dots one of its attributes' attributes; `per` divides it, integers to integers.
-    Raises AttributeError where there is none of that name.
+    """An attribute of an object; `name` may be dotted. Raises AttributeError if it does not exist.
+
+    The value is divided by `per`, with integer division for integers.
     """
 
     cdef object _owner
-    cdef list _names  # from the owner to the value
-    cdef Py_ssize_t _place  # of the first; 0: only Python can read it
+    cdef list _names  # the attribute path from the owner to the value
+    cdef Py_ssize_t _place  # offset of the first attribute; 0: it needs a Python lookup
     cdef object _per
 
     def __init__(self, owner, str name not None, int per=1):
@@ -72,7 +73,7 @@ cdef class Of(Source):
 
 
 cdef class Size(Source):
-    """How many elements a collection has, which is always the same object."""
+    """The length of a collection, which must remain the same object."""
 
     cdef object _counted
 
@@ -85,7 +86,7 @@ cdef class Size(Source):
 
 
 cdef class Item(Source):
-    """What a dictionary has for a key, or else 0."""
+    """A dictionary's value for a key, or 0 if the key is missing."""
 
     cdef object _held, _key
 
@@ -99,12 +100,13 @@ cdef class Item(Source):
 
 
 cdef class Lines:
-    """`fields` are names with a `Source`, a function that returns the value, or the value itself. One whose value is None is left out.
-    `first` is called before they are told.
+    """`fields` maps each name to a `Source`, a function that returns the value, or the value itself.
+
+    A field whose value is None is omitted. `first` is called before the fields are read.
     """
 
-    cdef list _texts  # lines that never change, and the name of the field behind them
-    cdef list _sources  # of that field's value; None: there is none
+    cdef list _texts  # each: constant lines, then the name of the next variable field
+    cdef list _sources  # the source of that field's value; None: no such field
     cdef dict _fields
     cdef object _first
 
@@ -126,7 +128,7 @@ cdef class Lines:
         self._sources.append(None)
 
     def __call__(self) -> list[tuple[str, object]]:
-        """The names, and the values of now."""
+        """The names and their current values."""
         if self._first is not None:
             self._first()
         asked = [(name, source() if callable(source) else source) for name, source in self._fields.items()]
@@ -154,13 +156,13 @@ cdef class Lines:
 
 
 def text(list sections not None):
-    """Of sections as `node.observe.info` keeps them: the title, and who provide the fields."""
+    """The INFO text for `sections`, which are (title, providers) pairs as in `node.observe.info`."""
     write_text(sections)
     return PyBytes_FromStringAndSize(_out.start, _out.size)
 
 
 cdef const Buffer* write_text(list sections) except NULL:
-    """The same; the text is there until the next one."""
+    """Like `text`, but returns a buffer that is valid until the next call."""
     cdef object provider, name, value
     cdef bytes title
     clear(&_out)
@@ -219,7 +221,7 @@ cdef int _write_text(str value) except -1:
     cdef bytes encoded
     try:
         start = PyUnicode_AsUTF8AndSize(value, &size)
-    except UnicodeEncodeError:  # a path that is no UTF-8
+    except UnicodeEncodeError:  # a path that is not UTF-8
         encoded = value.encode("utf-8", "surrogateescape")
         start, size = PyBytes_AS_STRING(encoded), PyBytes_GET_SIZE(encoded)
     append(&_out, start, size)

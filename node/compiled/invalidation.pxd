@@ -1,4 +1,4 @@
-"""Who is told that a key has changed: see invalidation.pyx."""
+"""Invalidation messages for CLIENT TRACKING: see invalidation.pyx."""
 
 from node.compiled.tracked_keys cimport TrackedKeys
 from node.engine.request cimport Change
@@ -6,13 +6,13 @@ from node.engine.request cimport Change
 
 cdef class Invalidation:
     cdef readonly TrackedKeys keys
-    cdef readonly dict sessions  # all that track, by their numbers
-    cdef readonly dict audiences  # of prefixes
-    cdef list _lengths  # of the prefixes, each once
-    cdef dict _changed  # audiences that have something to be told, by their prefixes
+    cdef readonly dict sessions  # all tracking sessions, by id
+    cdef readonly dict audiences  # by prefix
+    cdef list _lengths  # the distinct prefix lengths
+    cdef dict _changed  # audiences with pending invalidations, by prefix
     cdef object _pushes, _clients
-    cdef public Py_ssize_t keys_max  # that may be held; 0: any number
-    cdef public object on_too_many  # called where there are more
+    cdef public Py_ssize_t keys_max  # maximum number of tracked keys; 0: no limit
+    cdef public object on_too_many  # called when `keys_max` is exceeded
 
     cdef bint concerns(self, const Change* change) except -1
     cpdef bint has_too_many(self) noexcept

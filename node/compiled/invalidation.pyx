@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Clients that track are told that keys have changed: those that hold one, and those that broadcast.
+"""Notifies tracking clients of changed keys: the clients that cached a key, and those in BCAST mode.
 
-`node.clients.tracking` has the idea, who tracks and how. The plane asks `concerns` of each change, so that nobody's writes
-take another way because somebody tracks.
+`node.clients.tracking` explains the design. The plane calls `concerns` for each change, so that tracking by
+one client does not force other clients' writes onto a slower path.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -23,19 +23,17 @@ cdef bytes _MESSAGE = b"*3\r\n" + bulk(b"message") + bulk(CHANNEL)
 cdef bytes _OF_ALL = _PUSH + RESP3.null
 cdef object _resp3 = RESP3
 
-# Events that concern only the groups of a stream: what reads the stream itself answers as before.
+# Events that affect only a stream's groups: reading the stream itself gives the same result as before.
 cdef frozenset _SILENT = frozenset(
     (b"", b"xgroup-createconsumer", b"xgroup-delconsumer", b"xgroup-setid", b"xgroup-destroy", b"xsetid")
 )
-# Kinds of changes that are not the doing of whose command is running.
+# Kinds of change that are not attributed to the client whose command is running.
 cdef frozenset _NOBODYS = frozenset((EventClass.EXPIRED, EventClass.EVICTED))
 cdef object _OF_DATABASE = EventClass.DATABASE
 
 
 cdef class _Audience:
-    """Those who want to be told of one prefix, and the keys under it that changed in this turn, each with the session that changed
-    it last.
-    """
+    """The BCAST clients of one prefix, and its keys changed in this turn, each with its last writer."""
 
     cdef dict sessions, changed
 
@@ -44,32 +42,32 @@ cdef class _Audience:
 
 
 cdef bytes _as_message(bytes push):
-    """What a client of RESP2 is told, as if it were subscribed to the channel, in place of a push."""
+    """Converts a push to the Pub/Sub message that a RESP2 client gets instead."""
     return _MESSAGE + (RESP2.null if push is _OF_ALL else push[len(_PUSH):])
 
 
 cdef class Invalidation:
     def __init__(self, pushes, clients):
-        """`clients` has all sessions, by their numbers."""
+        """`clients` maps ids to all sessions."""
         self.keys = TrackedKeys()
         self.sessions, self.audiences = {}, {}
         self._lengths, self._changed = [], {}
         self._pushes, self._clients = pushes, clients
 
     cpdef bint has_too_many(self) noexcept:
-        """Whether some keys have to be forgotten."""
+        """Whether more than `keys_max` keys are tracked."""
         return self.keys_max != 0 and len(self.keys) > self.keys_max
 
-    # Those that broadcast
+    # BCAST clients
 
     def hear(self, session, list prefixes not None):
-        """From here on a client is told all changes under these prefixes."""
+        """Subscribes a client to all changes under these prefixes."""
         for prefix in prefixes:
             (<_Audience> self.audiences.setdefault(prefix, _Audience())).sessions[session.id] = session
         self._lengths = sorted(set(map(len, self.audiences)))
 
     def ignore(self, session, list prefixes not None):
-        """It is not any more."""
+        """Unsubscribes a client from these prefixes."""
         cdef _Audience audience
         for prefix in prefixes:
             audience = self.audiences[prefix]
@@ -80,7 +78,7 @@ cdef class Invalidation:
         self._lengths = sorted(set(map(len, self.audiences)))
 
     def broadcast(self):
-        """Called before replies leave: tells what has changed in this turn."""
+        """Sends the invalidations collected in this turn. Called before replies are sent."""
         cdef _Audience audience
         cdef dict keys
         if not self._changed:
@@ -98,10 +96,10 @@ cdef class Invalidation:
                 elif of_others := [name for name in names if keys[name] is not session]:
                     self._tell(session, tracked, _PUSH + bulks(of_others))
 
-    # What changes
+    # Changes
 
     def noticed(self, list changes not None):
-        """Called with what the full path has changed."""
+        """Called with the changes made on the full path."""
         cdef bint is_flushed = False
         current = self._pushes.waiter or self._pushes.current
         for kind, event, key, _ in changes:
@@ -113,13 +111,13 @@ cdef class Invalidation:
             self.all_changed()
 
     cdef bint concerns(self, const Change* change) except -1:
-        """Whether anybody is to be told of it."""
+        """Whether any client must be notified of the change."""
         if not self.keys.has(change.key, change.size) and not PyList_GET_SIZE(self._lengths):
             return False
         return change.event not in _SILENT
 
     cdef int key_changed(self, bytes key, by) except -1:
-        """Tells of a key that the session `by` has changed (None: nobody)."""
+        """Invalidates a key that the session `by` changed (None: no session did)."""
         if self.keys.has(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
             self._forget(key, by)
         if PyList_GET_SIZE(self._lengths):
@@ -127,7 +125,7 @@ cdef class Invalidation:
         return 0
 
     def forget(self, bytes key not None):
-        """Tells who holds a key, of which we shall know nothing any more."""
+        """Stops tracking a key and notifies the clients that cached it."""
         self._forget(key, None)
 
     def _forget(self, bytes key, by):
@@ -136,7 +134,7 @@ cdef class Invalidation:
         for id in self.keys.take(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
             session = PyDict_GetItem(self.sessions, id)
             if session == NULL:
-                continue  # it has left, or tracks no more
+                continue  # the client has disconnected or stopped tracking
             tracked = (<object> session).tracked
             if not tracked.broadcasts and (<object> session is not by or not tracked.no_loop):
                 self._tell(<object> session, tracked, push)
@@ -156,14 +154,14 @@ cdef class Invalidation:
         return 0
 
     def all_changed(self):
-        """Every key may have changed: a database was emptied or swapped, or another data set came."""
+        """Invalidates all keys: a database was flushed or swapped, or another data set was loaded."""
         self.keys.clear()
         for session in list(self.sessions.values()):
             if session.tracked is not None:
                 self._tell(session, session.tracked, _OF_ALL)
 
     cdef int _tell(self, session, tracked, bytes push) except -1:
-        """Sends a client, or who hears for it, what has changed."""
+        """Sends an invalidation to a client or to its redirect target."""
         if not tracked.redirect_id:
             if session.speaks is _resp3:
                 self._pushes.send(session, push)

@@ -5,16 +5,16 @@ from libc.stdint cimport int64_t, uint32_t
 cdef enum:
     LOAD_BITS = 8
 
-    # What the main thread asks for, several at once in this order
+    # Orders from the main thread; combined ones are carried out in this order
     JOIN = 1  # watch this socket
     SEND = 2
     NEXT = 4  # receive once more
     LEAVE = 8  # receive nothing more
 
-    # What a thread hands in; below 0: the error that ended the connection
+    # Reports from a thread; a negative value is the error that ended the connection
     RECEIVED = 0
     ENDED = 1
-    STUCK = 2  # the client does not take what it is sent
+    STUCK = 2  # the client is not reading its output
 
 
 cdef struct Note:
@@ -27,28 +27,28 @@ cdef struct Note:
 cdef struct Batch:
     Batch* next
     size_t used, room
-    char* notes  # each with its bytes
+    char* notes  # each note is followed by its bytes
 
 
 cdef struct Socket:  # as its thread sees it
     uint32_t generation
-    uint32_t done  # how many orders; the main thread looks at it
+    uint32_t done  # orders completed; the main thread reads this
     bint may_receive
     bint is_ready  # there may be something to receive
     bint is_ending
     bint is_stuck
     void* ssl  # NULL without TLS
-    char* rest  # what was not taken
+    char* rest  # output that the socket did not accept
     size_t rest_bytes
     size_t begun  # how much of it is encrypted
 
 
 cdef struct Line:  # as the main thread sees it
-    uint32_t generation  # how often this descriptor was given to a thread
-    uint32_t asked  # how many orders
+    uint32_t generation  # how many times this descriptor was given to a thread
+    uint32_t asked  # orders issued
     int thread
     bint is_threaded
-    bint is_handed_in  # what was received last is being served, and nothing more is received meanwhile
+    bint is_handed_in  # the last input is being served; the thread does not read meanwhile
     int64_t left_ms
 
 
@@ -65,8 +65,8 @@ cdef struct Thread:
     int ends
     Socket* sockets  # by descriptor
     Batch* orders  # the newest first
-    Batch* filling  # orders that are not given yet: the main thread's
-    Batch* received  # what is not handed in yet
+    Batch* filling  # orders not dispatched yet; owned by the main thread
+    Batch* received  # notes not handed in yet
     Batch* spare
     Office* office
     int64_t clients, reads, writes  # the main thread's counts
@@ -82,9 +82,9 @@ cdef class IoThreads:
     cdef Thread* _threads
     cdef void* _ids
     cdef int _main_epoll
-    cdef int _threshold  # as the plane's load
+    cdef int _threshold  # in the units of the plane's load
     cdef int _turn
-    cdef Batch* _batch  # what is served now, the oldest first
+    cdef Batch* _batch  # the batches being served, oldest first
     cdef size_t _place
     cdef Batch* _spare
     cdef Batch* _pinned

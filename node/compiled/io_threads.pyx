@@ -1,22 +1,22 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """I/O threads: they receive and send for the main thread, which alone runs commands.
 
-Most of what a short command costs is spent in the kernel, for `recv` and `send`. With `io-threads` above 1 and enough
-clients at work, sockets are given to threads that hold no lock of the interpreter and see no Python object.
+A short command spends most of its time in the kernel, in `recv` and `send`. With `io-threads` above 1 and
+enough active clients, sockets are given to threads that never hold the GIL or touch a Python object.
 
-**Who may do what.** A socket belongs to one thread or to the reactor. A thread receives once, hands in what it got, and leaves
-that socket alone until the answer comes with NEXT. So a client's requests are served in their order, and nothing gathers
-when the main thread is slow. All output of such a socket goes through its thread, in order. A connection in any state but
-the ordinary one (blocked, subscribed, in a transaction, with a client that does not read, …) is taken back by `leave`, and the reactor
-serves it as if there were no threads.
+**Ownership.** A socket belongs to one thread or to the reactor. A thread receives once, hands in the data,
+and does not read that socket again until it gets NEXT. So a client's requests are served in order, and no
+input piles up when the main thread is slow. All output of the socket goes through its thread, in order.
+`leave` takes back a connection in any unusual state (blocked, subscribed, in a transaction, not reading its
+output, …), and the reactor then serves it as if there were no threads.
 
-**How they talk.** In batches of notes. Whoever has filled one puts it on the other's stack, which is taken whole: two atomic
-operations, no locks. Who sleeps in epoll is woken through an eventfd, and only then. A batch that was read is kept and filled by its
-reader the next time.
+**Communication** is by batches of notes. The sender pushes a filled batch onto the receiver's stack, and the
+receiver takes the whole stack: two atomic operations, no locks. An eventfd wakes the receiver, but only if it
+is sleeping in epoll. The receiver keeps a batch it has read and reuses it for its own notes.
 
-**What a descriptor means** changes when it is closed and given out anew; notes and events carry the generation they are of.
+**Descriptors are reused** after a close, so notes and events carry the descriptor's generation.
 
-A forked child has no such threads and touches none of this.
+A forked child has no I/O threads and touches none of this.
 """
 
 import os
@@ -91,17 +91,17 @@ cdef enum:
     LINES = 65536  # sockets with a higher descriptor stay with the reactor
     BATCH_BYTES = 262144
     RECEIVE_BYTES = 65536
-    RECEIVE_BYTES_MIN = ROOM_BYTES_MIN  # with less room the batch is handed in first
+    RECEIVE_BYTES_MIN = ROOM_BYTES_MIN  # with less free space, the batch is handed in first
     EVENTS_MAX = 512
     SPARE_MAX = 4
     READY_MAX = 32768
-    REST_MS = 1000  # who was taken back stays with the reactor for so long
+    REST_MS = 1000  # a socket that was taken back stays with the reactor this long
 
 
 cdef void* _map(size_t size) noexcept nogil:
-    """Memory that is 0, and takes room only where somebody writes; NULL when there is none.
+    """Maps zeroed memory, whose pages are allocated only when written; NULL when out of memory.
 
-    What the C library has handed out counts as data, by which keys are evicted. So this does not come from there.
+    It avoids malloc, because memory from the C library counts as data and so causes evictions.
     """
     cdef void* start = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
     return NULL if start == MAP_FAILED else start
@@ -110,7 +110,7 @@ cdef void* _map(size_t size) noexcept nogil:
 # Batches
 
 cdef Batch* _new_batch(Batch** spare, size_t size) noexcept nogil:
-    """An empty batch with room for a note of this size; NULL when there is no memory."""
+    """An empty batch with capacity for a note of this size; NULL when out of memory."""
     cdef Batch* batch = spare[0]
     cdef size_t room = BATCH_BYTES if size <= BATCH_BYTES else size
     if batch != NULL and size <= BATCH_BYTES:
@@ -127,7 +127,7 @@ cdef Batch* _new_batch(Batch** spare, size_t size) noexcept nogil:
 
 
 cdef void _keep(Batch** spare, Batch* batch) noexcept nogil:
-    """Keeps a batch that was read for the next time, unless there are enough."""
+    """Keeps a consumed batch for reuse, unless there are enough spares."""
     cdef int count = 0
     cdef Batch* other = spare[0]
     while other != NULL:
@@ -248,7 +248,7 @@ cdef void _carry_out(Thread* thread, Batch* orders) noexcept nogil:
 
 
 cdef void _receive(Thread* thread, int fd, Socket* socket) noexcept nogil:
-    """Receives once; what there is then is handed in, and nothing more is received until NEXT."""
+    """Receives once and queues the result for the main thread. Nothing more is received until NEXT."""
     cdef Batch* batch = thread.received
     cdef size_t room
     cdef ssize_t got
@@ -304,7 +304,7 @@ cdef void _send(Thread* thread, int fd, Socket* socket, const char* data, size_t
 
 
 cdef void _tell(Thread* thread, int fd, Socket* socket, int kind) noexcept nogil:
-    """Tells the main thread of a socket that it must look after now."""
+    """Reports a socket that the main thread must handle from now on."""
     socket.is_stuck = True
     socket.may_receive = False
     if thread.received != NULL and thread.received.room - thread.received.used < sizeof(Note):
@@ -340,7 +340,7 @@ cdef void _give(Thread* thread) noexcept nogil:
 
 
 cdef class IoThreads:
-    """`count` threads beside the main one."""
+    """`count` threads in addition to the main thread."""
 
     def __init__(self, int count, int main_epoll):
         cdef int number
@@ -358,11 +358,11 @@ cdef class IoThreads:
                 raise MemoryError
 
     def expect(self, int ready) -> None:
-        """So many sockets must be ready in a turn, for each thread, before they are given work; 0: they always are."""
+        """Uses the threads once `ready` sockets per thread are ready in a turn; 0: always uses them."""
         self._threshold = min(ready, READY_MAX) * self.count << LOAD_BITS
 
     def begin(self) -> int:
-        """Starts the threads; returns the descriptor that is readable when they wake the main one. Raises OSError."""
+        """Starts the threads; returns the descriptor they use to wake the main thread. Raises OSError."""
         cdef int number, failed
         cdef Thread* thread
         cdef epoll_event event
@@ -377,7 +377,7 @@ cdef class IoThreads:
             event.data.u64 = thread.alarm
             if epoll_ctl(thread.epoll, EPOLL_CTL_ADD, thread.alarm, &event) < 0:
                 raise OSError(errno, os.strerror(errno))
-            pthread_sigmask(SIG_SETMASK, &all_signals, &before)  # signals are the main thread's
+            pthread_sigmask(SIG_SETMASK, &all_signals, &before)  # only the main thread handles signals
             failed = pthread_create(&(<pthread_t*> self._ids)[number], NULL, _run, thread)
             pthread_sigmask(SIG_SETMASK, &before, NULL)
             if failed:
@@ -385,7 +385,7 @@ cdef class IoThreads:
         return self._office.alarm
 
     def end(self) -> None:
-        """Ends the threads when they have sent what they were given."""
+        """Stops the threads after they have sent their pending output."""
         cdef int number
         self.dispatch()
         for number in range(self.count):
@@ -400,7 +400,7 @@ cdef class IoThreads:
         self._has_ended = True
 
     def may_sleep(self) -> bool:
-        """To be asked before the reactor waits; False when something has been handed in."""
+        """Call before the reactor sleeps; False if input has been handed in."""
         set_to(&self._office.sleeps, 1)
         if not self.has_input():
             return True
@@ -411,7 +411,7 @@ cdef class IoThreads:
         return self._batch != NULL or top_of(&self._office.handed_in) != NULL
 
     def readable(self) -> None:
-        """The reactor was woken."""
+        """Clears the eventfd that woke the reactor."""
         cdef uint64_t ignored
         read(self._office.alarm, &ignored, 8)
 
@@ -422,7 +422,7 @@ cdef class IoThreads:
         raise AssertionError("an alarm never hangs up")
 
     cdef Note* next_note(self, bint is_within) noexcept:
-        """What was handed in next, NULL when that is all. `is_within`: the note before it is still being served."""
+        """The next note from the threads, or NULL. `is_within`: the previous note is still being served."""
         cdef Batch* batch
         cdef Note* note
         cdef Line* line
@@ -456,7 +456,7 @@ cdef class IoThreads:
                 return note
 
     cdef void follow(self, int load) noexcept:
-        """Hears how many sockets are ready in a turn, and decides whether the threads have work."""
+        """Activates or deactivates the threads according to `load`, the ready sockets per turn."""
         if load >= self._threshold:
             self.is_active = True
         elif load < self._threshold >> 1:
@@ -474,7 +474,7 @@ cdef class IoThreads:
         )
 
     cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1:
-        """Gives a socket of the reactor to a thread, and what is to be sent first; `ssl` is NULL without TLS."""
+        """Moves a socket from the reactor to a thread, which first sends `data`. No TLS: `ssl` is NULL."""
         cdef Line* line = &self._lines[fd]
         cdef epoll_event unused
         epoll_ctl(self._main_epoll, EPOLL_CTL_DEL, fd, &unused)
@@ -489,7 +489,7 @@ cdef class IoThreads:
         return self._ask(fd, JOIN | SEND | NEXT, data, size)
 
     cdef int answer(self, int fd, const char* data, size_t size) except -1:
-        """Has output sent, and the next requests received if the last ones were served; without output only that."""
+        """Orders the thread to send `data`, if any, and to receive again if the last input was served."""
         cdef Line* line = &self._lines[fd]
         cdef int kind = NEXT if line.is_handed_in else 0
         line.is_handed_in = False
@@ -516,7 +516,7 @@ cdef class IoThreads:
         return 0
 
     cdef int dispatch(self) except -1:
-        """Gives the threads what they were asked for."""
+        """Hands the pending orders to the threads."""
         cdef int number
         for number in range(self.count):
             if self._threads[number].filling != NULL:
@@ -524,7 +524,7 @@ cdef class IoThreads:
         return 0
 
     def counts(self) -> list[tuple[int, int, int]]:
-        """Of each thread: how many clients it has, and how often it has received and sent."""
+        """For each thread: its numbers of clients, reads and writes."""
         return [
             (self._threads[number].clients, self._threads[number].reads, self._threads[number].writes)
             for number in range(self.count)
@@ -534,8 +534,9 @@ cdef class IoThreads:
         return self.holds(fd)
 
     def leave(self, int fd, int mask, int64_t now_ms) -> tuple[bytes, int]:
-        """Takes a socket back from its thread; returns what could not be sent, and how many bytes of it are encrypted.
-        `mask` is what the reactor waits for from now on, 0 when the connection ends.
+        """Takes a socket back from its thread; returns the unsent output and how much of it is encrypted.
+
+        `mask` has the events that the reactor waits for from now on; 0 if the connection is closing.
         """
         cdef Line* line = &self._lines[fd]
         cdef Thread* thread = &self._threads[line.thread]

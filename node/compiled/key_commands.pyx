@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The keys of a table as the commands that make them: for append-only files and nodes that import slots.
+"""Encodes a table's keys as the commands that recreate them, for append-only files and slot imports.
 
-Strings, hashes, lists, sets and sorted sets are written here; `node.persistence.aof.commands` has all else.
+Strings, hashes, lists, sets and sorted sets are written here; `node.persistence.aof.commands` does the rest.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -23,8 +23,8 @@ from node.engine.zsets cimport value as zsets
 
 cdef enum:
     DIGITS_MAX = 20
-    FRAME_BYTES = 5  # of a word, beside its length and itself
-    ELEMENTS_MAX = 64  # of a command, so that none is long to run
+    FRAME_BYTES = 5  # framing of an argument, besides its length and content
+    ELEMENTS_MAX = 64  # per command, so that no command runs long
 
 ITEMS_PER_COMMAND = ELEMENTS_MAX
 
@@ -50,7 +50,7 @@ cdef void _put_number(int64_t number) noexcept nogil:
 
 
 cdef void _begin(const char* name, const char* record, size_t arguments) noexcept nogil:
-    """A command with its key, behind which so many arguments follow."""
+    """Writes a command's name and key; `arguments` more arguments will follow."""
     cdef char[DIGITS_MAX] digits
     append(&_out, b"*", 1)
     append(&_out, digits, write_integer(digits, 2 + arguments))
@@ -60,12 +60,15 @@ cdef void _begin(const char* name, const char* record, size_t arguments) noexcep
 
 
 cdef class KeyCommands:
-    """Each `step()` returns the next commands, and `goes_on` says whether there may be more. The table must not change in between."""
+    """Each `step()` returns the next commands; `goes_on` says whether there may be more.
+
+    The table must not change between steps.
+    """
 
     cdef Table _table
-    cdef size_t _index, _place  # of the next key
-    cdef const char* _record  # the key at hand
-    cdef size_t _left  # of its elements
+    cdef size_t _index, _place  # position of the next key
+    cdef const char* _record  # the current key
+    cdef size_t _left  # its elements still to write
     cdef hashes.Cursor _fields
     cdef lists.Cursor _items
     cdef sets.Cursor _members
@@ -76,8 +79,9 @@ cdef class KeyCommands:
         self._table, self.goes_on = table, True
 
     def step(self, size_t bytes_max):
-        """Commands of up to `bytes_max` bytes or some more, how many keys they finish, and the key at which they end because its
-        value is not written here, or None.
+        """Returns about `bytes_max` bytes of commands, the number of keys completed, and a key or None.
+
+        The step stops early at a key whose value cannot be written here, and returns that key.
         """
         cdef size_t count = 0
         other = None
@@ -101,7 +105,7 @@ cdef class KeyCommands:
         return PyBytes_FromStringAndSize(_out.start, _out.size), count, other
 
     cdef bint _open(self) noexcept:
-        """Begins with the key at hand, and writes it if it is a string; False for a value that is not written here."""
+        """Starts the current key and writes it if it is a string; False if it cannot be written here."""
         cdef const char* record = self._record
         cdef Text text
         if string_at(record, &text):
@@ -123,7 +127,7 @@ cdef class KeyCommands:
         return self._left != 0
 
     cdef void _put_elements(self, size_t count) noexcept:
-        """One command."""
+        """Writes one command with the next `count` elements."""
         cdef char[DOUBLE_BYTES_MAX] score
         cdef hashes.Field field
         cdef sets.Member member

@@ -5,13 +5,13 @@ from libc.stdint cimport int64_t, uint64_t
 
 cdef class Heaviest:
     cdef dict _weights  # by key
-    cdef int64_t _floor  # nothing that was forgotten weighed more
+    cdef int64_t _floor  # upper bound on the weight of any dropped key
 
     cdef int add(self, bytes key, int64_t weight) except -1
 
 
 cdef class KeyCosts:
-    cdef readonly Heaviest by_time, by_bytes  # None: not asked for
+    cdef readonly Heaviest by_time, by_bytes  # None: not requested
     cdef readonly int64_t all_ns, all_bytes, selected_ns, selected_bytes, sampled_ns, sampled_bytes
     cdef readonly int64_t tracked_bytes
     cdef bytes _selected

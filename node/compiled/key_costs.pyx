@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What calls cost by their keys, while somebody tracks that: see node.observe.hot_keys.
+"""The cost of calls per key, while HOTKEYS is tracking: see node.observe.hot_keys.
 
-A node has more keys than anybody wants to count, so only the heaviest are remembered (the algorithm is Space-Saving by
-Metwally, Agrawal and El Abbadi, with many forgotten at a time). When there are too many, the lighter half is forgotten, and
-with it that no forgotten key has weighed more than `_floor`. A key that comes, or comes back, may have weighed so much
-before: that keeps it from being forgotten next, and is left out of what is told. So no key is told to be heavier than it
-is, and one that takes more than a thousandth of all is always there.
+A node has too many keys to count them all, so only the heaviest are kept. The algorithm is Space-Saving by
+Metwally, Agrawal and El Abbadi, with many keys dropped at a time. When there are too many keys, the lighter
+half is dropped, and `_floor` records an upper bound on their weight. A new or returning key starts at
+`_floor`, since it may have weighed that much before. This keeps it from being dropped next, and is subtracted
+in reports. So no key's weight is overstated, and a key with over a thousandth of the total is always present.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -24,7 +24,7 @@ cdef enum:
 
 
 cdef class Weight:
-    cdef int64_t total  # at most; at least it is that without what is `unseen`
+    cdef int64_t total  # upper bound; the lower bound is `total - unseen`
     cdef int64_t unseen
 
 
@@ -63,10 +63,10 @@ cdef class Heaviest:
 
 
 cdef class KeyCosts:
-    """What keys cost: nanoseconds, and bytes of requests and replies. Keys of one call share its costs evenly.
+    """Per-key costs: nanoseconds, and bytes of requests and replies. A call's keys share its cost evenly.
 
-    The totals `all_…` are of every call that has keys, `selected_…` of those in the selected slots, and `sampled_…` of
-    those among them that chance has chosen, which alone count for keys.
+    The `all_…` totals cover every call with keys, `selected_…` the calls in the selected slots, and
+    `sampled_…` a random sample of those. Only sampled calls are attributed to keys.
     """
 
     def __init__(self, times: bool, sizes: bool, int64_t sample_ratio, bytes selected, seed: int):
@@ -78,7 +78,7 @@ cdef class KeyCosts:
     cdef int add(
         self, const char** words, const size_t* sizes, const int* key_words, int count, int64_t elapsed_ns, int64_t size
     ) except -1:
-        """A call has run whose keys are these words."""
+        """Records a call; `key_words` has the indexes of its keys."""
         cdef int at, word
         if count and self._is_sampled(words[key_words[0]], sizes[key_words[0]], elapsed_ns, size):
             for at in range(count):
@@ -87,14 +87,14 @@ cdef class KeyCosts:
         return 0
 
     def note(self, keys, int64_t elapsed_ns, int64_t size):
-        """The same of a call that Python has run."""
+        """Like `add`, for a call that Python ran."""
         cdef bytes first = keys[0] if keys else None
         if first is not None and self._is_sampled(first, len(first), elapsed_ns, size):
             for key in keys:
                 self._add_key(key, elapsed_ns // len(keys), size // len(keys))
 
     cdef bint _is_sampled(self, const char* key, size_t key_bytes, int64_t elapsed_ns, int64_t size) noexcept:
-        """Adds to the totals; whether the call counts for its keys."""
+        """Adds the call to the totals; True if it is to be attributed to its keys."""
         self.all_ns += elapsed_ns
         self.all_bytes += size
         if self._selected is not None and not (<const char*> self._selected)[slot_of(key, key_bytes)]:

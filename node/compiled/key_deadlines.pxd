@@ -14,10 +14,10 @@ cdef extern from *:
     PyObject* _borrowed "shoal_borrowed"(object held) nogil
 
 
-cdef struct Heap:  # of one slot
-    size_t keys  # that have a deadline
+cdef struct Heap:  # one per slot
+    size_t keys  # keys with a deadline
     uint32_t size, room
-    uint64_t entries[1]  # `room` of them
+    uint64_t entries[1]  # allocated with capacity `room`
 
 
 cdef struct Page:
@@ -27,13 +27,13 @@ cdef struct Page:
 
 
 cdef struct Directory:
-    uint64_t firsts[PAGES]  # no entry of the page is less
+    uint64_t firsts[PAGES]  # a lower bound on each page's entries
     Page* pages[PAGES]
 
 
 cdef struct Sample:
     int looked_at
-    int over  # have passed
+    int over  # already expired
     int64_t mean_left_ms
 
 
@@ -54,7 +54,7 @@ cdef class KeyDeadlines:
 
 
 cdef inline void add_key_deadline(object deadlines, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
-    """For who has `KeyDeadlines` as any object, and not the interpreter's lock."""
+    """Calls `KeyDeadlines.add` on an untyped object, without needing the GIL."""
     (<KeyDeadlines> _borrowed(deadlines)).add(slot, hashed, deadline_ms)
 
 

@@ -1,12 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The keys of a database that have a deadline, ordered by it.
 
-Expiry is lazy and active. Lazy: a key is looked at when a command touches it. Active: the cron asks for the key that is due first
-and removes it, a bounded number at a time; nothing ever visits keys whose time has not come.
+Expiry is lazy and active. Lazy: a key is checked when a command touches it. Active: the cron removes the keys
+that are due first, a bounded number at a time. Keys that are not due are never visited.
 
-The deadline itself stands in the key's record. Each slot has a heap of entries of 8 bytes: a time, and enough of the key's hash to
-find the record in the slot's table. A deadline that is moved or taken back leaves a stale entry, which no record agrees with. It goes
-when it comes to the top, or when most entries of its heap are stale. Two levels of least entries lead to the slot that is due first.
+The deadline itself is in the key's record. Each slot has a heap of 8-byte entries: a time, and enough of the
+key's hash to find the record in the slot's table. A changed or removed deadline leaves a stale entry, which
+matches no record. It is dropped when it reaches the top, or when most entries of its heap are stale. A
+two-level index of minimum entries leads to the slot that is due first.
 
 Source: https://redis.io/commands/expire/, "How Redis expires keys".
 """
@@ -24,15 +25,15 @@ from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of
 from node.engine.table cimport Bucket, find, following, hash_of, place_of, record_at
 
 cdef enum:
-    HIGH_BITS = 11  # of a hash: they give the place in a bucket
-    LOW_BITS = 11  # they give the bucket, or in a slot of millions of keys some buckets
+    HIGH_BITS = 11  # hash bits that select the position in a bucket
+    LOW_BITS = 11  # hash bits that select the bucket, or a few buckets in a slot with millions of keys
     TIME_SHIFT = HIGH_BITS + LOW_BITS
     STALE_MIN = 8  # fewer are not worth removing
-    DENSE = 4  # where one key in so many has a deadline, a walk over the slot is the cheapest way to a new heap
+    DENSE = 4  # if one key in this many has a deadline, scanning the slot is the cheapest way to rebuild
     SAMPLES = 64
 
 cdef uint64_t NEVER = UINT64_MAX
-cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; later deadlines are filed under this one
+cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later deadlines are clamped
 
 
 # Entries
@@ -48,7 +49,7 @@ cdef inline uint64_t _entry_of(const char* record) noexcept nogil:
 
 
 cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped) noexcept nogil:
-    """A record that agrees with an entry, behind `skipped` others that do; NULL when there is none."""
+    """A record that matches `entry`, after skipping `skipped` matches; NULL if there is none."""
     cdef uint64_t high = entry >> LOW_BITS << (64 - HIGH_BITS)
     cdef size_t first = entry & ((1 << min(<int> LOW_BITS, table.depth)) - 1), index = first, at
     cdef Py_ssize_t homes
@@ -58,7 +59,8 @@ cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped)
         bucket = table.directory[index]
         if index == first or not index >> bucket.depth:
             at = place_of(high, bucket.capacity)
-            homes = place_of(high | NEVER >> HIGH_BITS, bucket.capacity) - at + 1  # places at or behind which it stands
+            # The number of possible home positions; the record is at or after one of them.
+            homes = place_of(high | NEVER >> HIGH_BITS, bucket.capacity) - at + 1
             while homes > 0 or bucket.entries[at]:
                 record = record_at(&bucket.entries[at])
                 if record != NULL and not (bucket.entries[at] ^ high) >> (64 - HIGH_BITS):
@@ -80,13 +82,13 @@ cdef inline size_t _heap_bytes(size_t room) noexcept nogil:
 
 
 cdef Heap* _fitted(Heap* heap) noexcept nogil:
-    """The same heap with room for an eighth more."""
+    """Reallocates the heap with capacity for an eighth more than its size."""
     heap.room = heap.size + heap.size // 8 + 2
     return <Heap*> resized(heap, _heap_bytes(heap.room))
 
 
 cdef void _push(Heap* heap, uint64_t entry) noexcept nogil:
-    """There must be room."""
+    """The heap must have free capacity."""
     cdef size_t at = heap.size
     heap.size += 1
     while at and heap.entries[(at - 1) // 2] > entry:
@@ -114,7 +116,7 @@ cdef int _by_value(const void* one, const void* other) noexcept nogil:
 
 
 cdef void _drop_stale(Heap* heap, const Table* table) noexcept nogil:
-    """Entries that are there twice go as well. The heap has more entries than keys."""
+    """Removes stale and duplicate entries. The heap must have more entries than keys."""
     cdef size_t size = heap.size, index = 0, at = 0
     cdef const char* record
     heap.size = 0
@@ -125,7 +127,7 @@ cdef void _drop_stale(Heap* heap, const Table* table) noexcept nogil:
                 _push(heap, _entry_of(record))
             record = following(table, &index, &at)
         return
-    qsort(heap.entries, size, sizeof(uint64_t), _by_value)  # what is sorted is a heap
+    qsort(heap.entries, size, sizeof(uint64_t), _by_value)  # a sorted array is a heap
     for at in range(size):
         if (not heap.size or heap.entries[at] != heap.entries[heap.size - 1]) and _record_for(table, heap.entries[at], 0) != NULL:
             heap.entries[heap.size] = heap.entries[at]
@@ -133,7 +135,7 @@ cdef void _drop_stale(Heap* heap, const Table* table) noexcept nogil:
 
 
 cdef inline int _least(const uint64_t* entries, int count) noexcept nogil:
-    """Where it stands."""
+    """The index of the smallest entry."""
     cdef uint64_t least = entries[0]
     cdef int at, found = 0
     for at in range(1, count):
@@ -143,7 +145,10 @@ cdef inline int _least(const uint64_t* entries, int count) noexcept nogil:
 
 
 cdef class KeyDeadlines:
-    """Key → Unix time in milliseconds, of the keys in `slots`. Whoever gives a record there a deadline or takes one away says so."""
+    """Key → Unix time in milliseconds, for the keys in `slots`.
+
+    Code that sets or removes a record's deadline must report it here.
+    """
 
     def __init__(self, Slots slots not None):
         self._slots = slots
@@ -187,24 +192,24 @@ cdef class KeyDeadlines:
             yield from keys
 
     def set(self, bytes key not None, int64_t deadline_ms):
-        """Gives a key, which must be there, a deadline."""
+        """Sets the deadline of an existing key."""
         cdef int slot = slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
         if self._timed(key) != NULL:
             self.drop(slot)
-        deadline_ms = deadline_ms or -1  # a record's 0 means none
+        deadline_ms = deadline_ms or -1  # in a record, 0 means no deadline
         self._slots[slot].set_deadline(key, deadline_ms)
         self.add(slot, hash_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)), deadline_ms)
 
     def forget_one(self, int slot):
-        """A key of the slot that had a deadline is gone, or has another value."""
+        """Reports that a key with a deadline in this slot was deleted or overwritten."""
         self.drop(slot)
 
     def forget_slot(self, int slot):
-        """The slot's table is gone."""
+        """Reports that the slot's table was removed."""
         free(self._take_heap(slot))
 
     def absorb(self, KeyDeadlines other not None):
-        """Takes over the deadlines of another database, whose slots have come here."""
+        """Takes over the deadlines of another database, whose slots were moved here."""
         cdef int slot
         cdef Page* page
         cdef Heap* heap
@@ -230,7 +235,7 @@ cdef class KeyDeadlines:
         return None if record == NULL else min(deadline_of(record), LAST_MS) + 1
 
     def memory_bytes(self):
-        """Without the deadlines themselves, which are in records."""
+        """Memory of the index; the deadlines themselves are in the records."""
         cdef size_t total = sizeof(Directory)
         cdef int slot
         cdef Heap* heap
@@ -244,7 +249,7 @@ cdef class KeyDeadlines:
         return total
 
     def check(self):
-        """Asserts that the heaps are heaps, and that they know the records with a deadline."""
+        """Asserts the heap order, and that every record with a deadline has an entry."""
         cdef int slot
         cdef size_t index, at, keys, total = 0
         cdef Heap* heap
@@ -264,7 +269,7 @@ cdef class KeyDeadlines:
         assert total == <size_t> self.count
 
     cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
-        """A record of the slot has got this deadline. One that it had before has been dropped."""
+        """Registers a record's new deadline. Any previous deadline must have been dropped."""
         cdef Page* page = self._page_for(slot)
         cdef Heap* heap = page.heaps[slot % PAGE_SLOTS]
         if heap == NULL:
@@ -282,7 +287,7 @@ cdef class KeyDeadlines:
         self._directory.firsts[slot >> PAGE_BITS] = min(self._directory.firsts[slot >> PAGE_BITS], heap.entries[0])
 
     cdef void drop(self, int slot) noexcept nogil:
-        """A record of the slot loses its deadline."""
+        """Reports that a record of the slot loses its deadline."""
         cdef Heap* heap = self._heap_of(slot)
         if heap.keys == 1:
             free(self._take_heap(slot))
@@ -292,7 +297,7 @@ cdef class KeyDeadlines:
             self.count -= 1
 
     cdef Sample sample(self, int64_t now_ms) noexcept:
-        """Of the deadlines in the first slots that have some."""
+        """Samples the deadlines of the first slots that have any."""
         cdef Sample found = Sample(0, 0, 0)
         cdef double left_ms = 0
         cdef int slot = 0
@@ -334,7 +339,7 @@ cdef class KeyDeadlines:
         return self._directory.pages[slot >> PAGE_BITS].heaps[slot % PAGE_SLOTS]
 
     cdef Heap* _take_heap(self, int slot) noexcept nogil:
-        """It is the caller's then, and its keys do not count here."""
+        """Detaches the slot's heap and subtracts its keys from the counts. The caller then owns it."""
         cdef Heap* heap = self._heap_of(slot)
         cdef Page* page
         if heap != NULL:
@@ -345,7 +350,7 @@ cdef class KeyDeadlines:
         return heap
 
     cdef const Table* _table_of(self, int slot) noexcept nogil:
-        """Of a slot that has one."""
+        """The slot's table, which must exist."""
         return &(<Partition> table_at(self._slots, slot)).data
 
     cdef const char* _timed(self, bytes key) noexcept:
@@ -359,7 +364,7 @@ cdef class KeyDeadlines:
         return record_at(entry) if entry != NULL and record_at(entry)[0] & TIMED else NULL
 
     cdef const char* _first(self) noexcept:
-        """The record with the earliest deadline, NULL when there is none. Stale entries before it go."""
+        """The record with the earliest deadline, or NULL. Drops the stale entries before it."""
         cdef int number, at
         cdef Page* page
         cdef Heap* heap
@@ -373,7 +378,7 @@ cdef class KeyDeadlines:
                 continue
             heap = page.heaps[at]
             while (record := _record_for(self._table_of(number * PAGE_SLOTS + at), heap.entries[0], 0)) == NULL:
-                _pop(heap)  # a slot's keys have entries, so one is left
+                _pop(heap)  # every counted key has an entry, so the heap cannot run empty
             if heap.entries[0] == page.firsts[at]:
                 return record
             page.firsts[at] = heap.entries[0]

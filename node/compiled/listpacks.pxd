@@ -12,13 +12,13 @@ cdef enum:
     LISTPACK_END = 0xFF
     SHORT_MAX = 63
     MEDIUM_MAX = 4095
-    FRAME_BYTES_MAX = 10  # what stands before and behind a string
+    FRAME_BYTES_MAX = 10  # overhead before and after a string
 
 
 cdef struct Text:
     const char* start
     size_t size
-    char[20] digits  # where `start` may lead
+    char[20] digits  # `start` may point here
 
 
 cdef inline void put_bytes(char* out, uint64_t value, int count) noexcept nogil:
@@ -29,12 +29,12 @@ cdef inline void put_bytes(char* out, uint64_t value, int count) noexcept nogil:
 
 
 cdef inline int tail_bytes(size_t body) noexcept nogil:
-    """How many bytes the length of an entry takes: one more than needed just below a power of 128, so Redis counts."""
+    """Size of an entry's back-length. As in Redis, it has one extra byte just below a power of 128."""
     return 1 if body < 128 else 2 if body < 16383 else 3 if body < 2097151 else 4 if body < 268435455 else 5
 
 
 cdef inline char* write_tail(char* out, size_t body) noexcept nogil:
-    """Writes the length of the entry that ends here; returns what is behind it."""
+    """Writes the back-length of the entry that ends at `out`; returns the position after it."""
     cdef int groups = tail_bytes(body), at
     for at in range(groups):
         out[at] = <char> ((body >> 7 * (groups - 1 - at) & 127) | (128 if at else 0))
@@ -42,7 +42,7 @@ cdef inline char* write_tail(char* out, size_t body) noexcept nogil:
 
 
 cdef inline char* write_number(char* at, int64_t value) noexcept nogil:
-    """Writes an integer, in FRAME_BYTES_MAX bytes at most; returns what is behind it."""
+    """Writes an integer entry of at most FRAME_BYTES_MAX bytes; returns the position after it."""
     cdef int width = 8
     if 0 <= value < 128:
         at[0], at[1] = <char> value, 1
@@ -68,8 +68,9 @@ cdef inline bint may_be_integer(const char* text, size_t size) noexcept nogil:
 
 
 cdef inline char* write_text(char* at, const char* text, size_t size) noexcept nogil:
-    """The same of a string, which takes up to FRAME_BYTES_MAX more than its length; one that is an integer in canonical form
-    is written as that.
+    """Like `write_number`, for a string, which takes up to FRAME_BYTES_MAX more than its length.
+
+    A string that is an integer in canonical form is written as an integer.
     """
     cdef int64_t number
     cdef size_t head = 1

@@ -1,9 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Listpacks, the small encodings of Redis since 7.0, as they stand in RDB strings: entries written and read one by one.
+"""Reads and writes listpacks, Redis's compact encoding since 7.0, entry by entry as stored in RDB strings.
 
-A listpack is its length in bytes (4), its number of entries (2; 65535: not told), the entries and 0xFF. An entry is its encoding,
-which begins with a byte that tells strings of three widths of length and integers of six widths apart, its data, and at last its
-own length, most significant seven bits first, for reading backwards. All else is little-endian.
+A listpack is its size in bytes (4), its entry count (2; 65535: unknown), the entries and 0xFF. An entry is
+its encoding, its data and its back-length. The first byte of the encoding distinguishes three widths of
+string length and six widths of integer. The back-length is the entry's own length, most significant seven
+bits first, for reading backwards. Everything else is little-endian.
 
 Source: https://github.com/antirez/listpack/blob/master/listpack.md
 """
@@ -32,7 +33,7 @@ cdef inline bint _is_tail(const unsigned char* at, size_t body) noexcept nogil:
 
 
 cdef void begin_listpack(Buffer* pack) noexcept nogil:
-    """The buffer has nothing else then."""
+    """Starts a listpack, discarding the buffer's contents."""
     pack.size = 0
     reserve(pack, HEADER_BYTES)
     pack.size = HEADER_BYTES
@@ -44,13 +45,13 @@ cdef void put_integer(Buffer* pack, int64_t value) noexcept nogil:
 
 
 cdef void put_entry(Buffer* pack, const char* text, size_t size) noexcept nogil:
-    """A string, as an integer where it is one in canonical form. `text` may not be in the buffer."""
+    """Appends a string, as an integer if it is one in canonical form. `text` must not be in the buffer."""
     cdef char* at = reserve(pack, size + FRAME_BYTES_MAX)
     pack.size += write_text(at, text, size) - at
 
 
 cdef void end_listpack(Buffer* pack, size_t count) noexcept nogil:
-    """It has `count` entries."""
+    """Finishes a listpack of `count` entries."""
     reserve(pack, 1)[0] = <char> LISTPACK_END
     pack.size += 1
     put_bytes(pack.start, pack.size, 4)
@@ -61,7 +62,7 @@ cdef void end_listpack(Buffer* pack, size_t count) noexcept nogil:
 
 
 cdef bint is_listpack(const char* data, size_t size) noexcept nogil:
-    """Whether the frame is right. `next_entry` looks at the entries."""
+    """Whether the header and terminator are valid. `next_entry` checks the entries."""
     return (
         size > HEADER_BYTES
         and unsigned_at(<const unsigned char*> data, 4) == size
@@ -70,7 +71,7 @@ cdef bint is_listpack(const char* data, size_t size) noexcept nogil:
 
 
 cdef const char* next_entry(const char* start, const char* end, Text* text) noexcept nogil:
-    """Reads the entry at `start`, which is before `end`; returns where the next begins, NULL for a damaged one."""
+    """Reads the entry at `start` (before `end`); returns the next entry's position, or NULL if corrupt."""
     cdef const unsigned char* at = <const unsigned char*> start
     cdef size_t left = end - start, body, head = 0
     cdef uint64_t value
@@ -110,7 +111,7 @@ cdef const char* next_entry(const char* start, const char* end, Text* text) noex
 
 
 cdef size_t entry_bytes(const char* text, size_t size) noexcept nogil:
-    """What a string takes as an entry."""
+    """The size of a string as an entry."""
     cdef int64_t number
     cdef size_t body
     if may_be_integer(text, size) and parse_integer(text, size, &number):

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""LZF, the compression of strings in RDB: see `node.rdb.lzf`, which also has the texts of all errors.
+"""LZF, the string compression of RDB: see `node.rdb.lzf`, which also has all error messages.
 
-Where a sequence of three bytes was seen last is kept in a hash table that serves all strings. Positions count on from string to
-string, so that nothing need be cleared for a short one.
+One hash table, shared by all strings, records where each three-byte sequence was last seen. Positions keep
+counting from string to string, so the table need not be cleared for a short string.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -23,14 +23,14 @@ cdef enum:
     PATIENCE_BITS = 4  # positions without a match before the stride grows by one
     PATIENCE_MAX = 1024  # then the stride is 1 again
     PLACES_BITS = 13
-    STRIDE = 16  # bytes that are copied as quickly as one
+    STRIDE = 16  # copying this many bytes is as fast as copying one
 
 cdef uint32_t[1 << PLACES_BITS] _seen
-cdef uint64_t _passed = DISTANCE_MAX + 1  # the position at which the next string begins: out of reach of all before
+cdef uint64_t _passed = DISTANCE_MAX + 1  # position of the next string, out of reach of all earlier ones
 
 
 cdef inline uint32_t _three(const unsigned char* at) noexcept nogil:
-    """A fourth is read."""
+    """The three bytes at `at`. Also reads a fourth."""
     cdef uint32_t word
     memcpy(&word, at, 4)
     return word & 0xFFFFFF
@@ -51,7 +51,7 @@ cdef inline size_t _common_length(const unsigned char* first, const unsigned cha
 
 
 cdef inline void _copy(unsigned char* out, const unsigned char* source, size_t count, size_t readable, size_t room) noexcept nogil:
-    """Copies `count` bytes, and perhaps more where so many may be read, and written over."""
+    """Copies `count` bytes, or more if `readable` and `room` allow it."""
     if count <= STRIDE <= readable and STRIDE <= room:
         memcpy(out, source, STRIDE)
     else:
@@ -91,9 +91,9 @@ cdef inline size_t _literals_bytes(size_t size) noexcept nogil:
 
 
 cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noexcept nogil:
-    """Compresses into `out`, which has room for `size` bytes; returns how many it takes, 0 when that would not save 4.
+    """Compresses into `out`, of capacity `size`; returns the length, or 0 if it saves fewer than 4 bytes.
 
-    The interpreter's lock must be held.
+    The caller must hold the GIL.
     """
     cdef unsigned char* start = out
     cdef unsigned char* limit
@@ -132,7 +132,7 @@ cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noe
 
 
 cdef bint unpack(const unsigned char* data, size_t size, unsigned char* out, size_t length) noexcept nogil:
-    """Whether `data` makes exactly `length` bytes, which are in `out` then."""
+    """Decompresses `data` into `out`; True if that gives exactly `length` bytes."""
     cdef const unsigned char* end = data + size
     cdef const unsigned char* source
     cdef size_t made = 0, count, distance, at
@@ -161,7 +161,7 @@ cdef bint unpack(const unsigned char* data, size_t size, unsigned char* out, siz
             if distance >= count:
                 _copy(out + made, source, count, distance, length - made)
             else:
-                for at in range(count):  # repeats what it makes
+                for at in range(count):  # an overlapping copy repeats its own output
                     out[made + at] = source[at]
         made += count
     return made == length
@@ -179,7 +179,7 @@ def compress(bytes data not None):
 
 
 def decompress(bytes data not None, uint64_t length):
-    """The `length` bytes that `data` compresses; None when it does not."""
+    """Decompresses `data`; None unless that gives exactly `length` bytes."""
     cdef size_t size = PyBytes_GET_SIZE(data)
     cdef bytes out
     if length > size * EXPANSION_MAX:

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Which commands run here, and which of them a request asks for."""
+"""The table of commands that run in compiled code, and the lookup of a request's command in it."""
 
 from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
@@ -14,15 +14,15 @@ from node.registry.spec import Flag
 
 cdef enum:
     NAME_BYTES_MAX = 16
-    SUBCOMMAND = 256  # added to the length of `container|subcommand`, which is not a word that a client sends
+    SUBCOMMAND = 256  # added to the length of `container|subcommand`, so that no client can send that name
 
 
-cdef object _STORE = Keyword(b"STORE", 2)  # for the key that SORT writes, whose place no specification tells
-cdef dict _of_engine = {}  # by handler: what native_of found, for all planes of this process
+cdef object _STORE = Keyword(b"STORE", 2)  # locates SORT's destination key, which no key spec does
+cdef dict _of_engine = {}  # handler → result of `native_of`, shared by all planes of this process
 
 
 cdef Native declare(Plane plane, bytes name, Handler run):
-    """Called by the modules that hold compiled commands which are not the engine's."""
+    """Declares a compiled command that is not part of the engine."""
     cdef Native native = Native()
     native.run = run
     plane._declared[name] = native
@@ -30,9 +30,10 @@ cdef Native declare(Plane plane, bytes name, Handler run):
 
 
 def follow(Plane plane not None, commands, reads: bool, writes: bool, by_slot: bool):
-    """From here on these commands (by the names that clients use) run here, if they are compiled and their requests
-    need no gate: `reads` and `writes` say whether the node's condition allows that. With `by_slot` all keys of a request
-    must share one.
+    """Rebuilds the table from `commands`, which is keyed by the names that clients use.
+
+    A command runs here if it is compiled and its requests need no gate: `reads` and `writes` say whether the
+    node's state allows that. With `by_slot`, all keys of a request must be in one slot.
     """
     cdef Native container
     plane._by_slot = by_slot
@@ -66,12 +67,12 @@ cdef int _follow_one(Plane plane, bytes name, command, size_t mark, bint reads, 
         declared = _of_engine[command.spec.handler]
     if declared is None or len(name) > NAME_BYTES_MAX or command.is_wrapped:
         return 0
-    # PING, too, is refused like a write: those who only ask hear of a full disk by it.
+    # PING is refused like a write, so that clients that only ping learn of a full disk.
     needs_all = declared.writes or command.is_propagated or (is_keyless(declared) and not declared.is_of_session)
     if not (writes if needs_all else reads):
         return 0
     if is_keyless(declared) and command.noting is not None:
-        return 0  # only its handler knows the keys, whose use is to be noted
+        return 0  # key accesses must be recorded, and only the handler knows the keys
     native = Native()
     native.run, native.whole, native.writes = declared.run, declared.whole, declared.writes
     native.fits_units, native.is_of_session = declared.fits_units, declared.is_of_session
@@ -114,7 +115,7 @@ cdef Native _named(Plane plane, const char* name, size_t size, size_t mark):
 
 
 cdef Native find(Plane plane):
-    """The compiled command of the request at hand, None when there is none that may run here."""
+    """The current request's compiled command, or None if none may run here."""
     cdef char[NAME_BYTES_MAX] name
     cdef Native native
     cdef size_t first = plane.sizes[0]
@@ -132,7 +133,7 @@ cdef Native find(Plane plane):
 
 
 cdef bint is_named(Plane plane, const char* name, size_t size) noexcept:
-    """Whether the request at hand is this one word, in letters of any case."""
+    """Whether the current request is just `name` (case-insensitive), without arguments."""
     cdef size_t at
     if plane.count != 1 or plane.sizes[0] != size:
         return False
@@ -143,14 +144,14 @@ cdef bint is_named(Plane plane, const char* name, size_t size) noexcept:
 
 
 cdef Native native_of(spec):
-    """Of a command of the engine, None when only Python can tell where all of its keys are.
+    """The `Native` for an engine command, or None if only Python can locate all its keys.
 
-    Every word behind a STORE counts as a key. So a request may seem to have one too many, and then Python has the last word.
+    Any argument after STORE counts as a key. So a request may seem to have an extra key; Python then decides.
     """
     cdef Native native = Native()
     cdef Keys* keys
     cdef int at
-    # Keys that are read through patterns are the handler's to check.
+    # The handler checks keys that are read through patterns.
     specs = [each for each in spec.keys if type(each.begin) is not Unknown or not each.flags & KeyFlag.RO]
     if len(specs) > KEYS_MAX:
         return None
@@ -182,7 +183,7 @@ cdef Native native_of(spec):
 
 
 cdef inline void _fold(const char* name, size_t size, uint64_t* text) noexcept:
-    """Up to 16 letters of any case as two numbers."""
+    """Packs up to 16 letters, case-folded, into two integers."""
     text[0] = text[1] = 0
     memcpy(text, name, size)
     text[0] |= <uint64_t> 0x2020202020202020

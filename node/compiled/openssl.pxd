@@ -1,12 +1,12 @@
 """What the data plane and the I/O threads use of OpenSSL: see openssl.pyx."""
 
 cdef enum:
-    ROOM_BYTES_MIN = 36864  # for twice the longest record
+    ROOM_BYTES_MIN = 36864  # twice the longest TLS record
 
 cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_drained) noexcept nogil
 cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* begun) noexcept nogil
 
 
 cdef class SslHandle:
-    cdef void* ssl  # NULL where OpenSSL is out of reach
+    cdef void* ssl  # NULL if OpenSSL cannot be called directly
     cdef object _owner

@@ -1,12 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""TLS without Python's part in each request.
+"""TLS without Python in the path of each request.
 
-Python's ssl module makes the contexts and shakes hands. What comes after that, reading and writing, is done here with the same
-objects of OpenSSL, also by threads that hold no lock of the interpreter. The functions are those of the library that the ssl
-module has loaded, so nothing is linked and no header needed. `node.tls.socket` may go on where this ends, and this where that
-does: what has arrived or is to be sent stands in the connection's two memory buffers.
+Python's ssl module creates the contexts and does the handshake. Reads and writes happen here, on the same
+OpenSSL objects, also in threads without the GIL. The functions come from the library that the ssl module has
+loaded, so nothing is linked and no header is needed. This module and `node.tls.socket` can take over from
+each other, because all pending input and output is in the connection's two memory buffers.
 
-A Python whose OpenSSL is hidden in the interpreter has none of these functions; then the ssl module does it all.
+If OpenSSL is hidden inside the interpreter, these functions are unavailable and the ssl module does it all.
 """
 
 import os
@@ -32,7 +32,7 @@ cdef enum:
     RAW_BYTES = 49152
     SCRATCH_BYTES = 16384
     ENCRYPT_BYTES = 131072  # as in node.tls.socket
-    # Of OpenSSL's headers
+    # From OpenSSL's headers
     BIO_CTRL_INFO = 3
     SSL_ERROR_WANT_READ = 2
     SSL_ERROR_ZERO_RETURN = 6
@@ -59,7 +59,7 @@ cdef bint _is_found = False
 
 
 cdef bint _find() except -1:
-    """Whether the functions are there."""
+    """Looks up the OpenSSL functions once; True if all are available."""
     global _is_looked_for, _is_found
     global SSL_read, SSL_write, SSL_get_error, SSL_get_rbio, SSL_get_wbio, SSL_get_ex_data
     global BIO_read, BIO_write, BIO_ctrl, ERR_clear_error
@@ -69,7 +69,7 @@ cdef bint _find() except -1:
         return _is_found
     import _ssl
     _is_looked_for = True
-    path = os.fsencode(getattr(_ssl, "__file__", ""))  # none when it is a part of the interpreter
+    path = os.fsencode(getattr(_ssl, "__file__", ""))  # empty if built into the interpreter
     library = dlopen(<const char*> path if path else NULL, RTLD_NOW | RTLD_NOLOAD)
     if library == NULL or sys.implementation.name != "cpython" or sys.version_info >= (3, 15):
         return False  # later versions may keep `ssl` elsewhere, see SslHandle
@@ -91,14 +91,14 @@ cdef bint _find() except -1:
     return _is_found
 
 
-cdef struct SslSocket:  # how an object of the ssl module's C part begins
+cdef struct SslSocket:  # the first fields of the ssl module's C object
     PyObject head
     PyObject* socket
     void* ssl
 
 
 cdef class SslHandle:
-    """The TLS of one connection, made of its `ssl.SSLObject`."""
+    """One connection's OpenSSL handle, taken from its `ssl.SSLObject`."""
 
     def __init__(self, ssl_object):
         cdef object inner = ssl_object._sslobj
@@ -111,12 +111,12 @@ cdef class SslHandle:
 
     @property
     def is_direct(self) -> bool:
-        """Whether OpenSSL is within reach."""
+        """Whether OpenSSL can be called directly."""
         return self.ssl != NULL
 
 
 cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_drained) noexcept nogil:
-    """Like recv(2): the bytes in all records that have come whole, 0 at the end, -1 with errno EAGAIN while there are none.
+    """Like recv(2): returns the bytes of all complete records, 0 at EOF, or -1 and EAGAIN if there are none.
 
     `room` is at least ROOM_BYTES_MIN. `is_drained` tells whether the socket had no more.
     """
@@ -137,7 +137,7 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_draine
                 break
             total += count
         failure = SSL_get_error(ssl, count)
-        _push(ssl, fd)  # OpenSSL may have something to say itself
+        _push(ssl, fd)  # OpenSSL may have output of its own
         if total:
             return total
         if failure == SSL_ERROR_ZERO_RETURN:
@@ -148,7 +148,7 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_draine
 
 
 cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* begun) noexcept nogil:
-    """Like send(2). Of what has not left, the first `begun` bytes are encrypted already, and must leave as they are."""
+    """Like send(2). The first `begun` unsent bytes are already encrypted and must be sent unchanged."""
     cdef size_t sent = 0, portion, done
     cdef int count
     begun[0] = 0
@@ -172,7 +172,7 @@ cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* 
 
 
 cdef bint _push(void* ssl, int fd) noexcept nogil:
-    """Sends what is encrypted; whether all of it has left. If not, errno says why."""
+    """Sends the encrypted output; True if all of it was sent, otherwise errno says why."""
     cdef void* buffer = SSL_get_wbio(ssl)
     cdef char[SCRATCH_BYTES] scratch
     cdef char* data = NULL

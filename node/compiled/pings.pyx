@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""PING, ECHO and TIME, as long as they are ordinary."""
+"""The ordinary cases of PING, ECHO and TIME."""
 
 from node.compiled.clock cimport time_of_day, timespec
 from node.compiled.natives cimport declare
@@ -20,7 +20,7 @@ cdef int echo(Plane plane) except -2:
 
 
 cdef int time(Plane plane) except -2:
-    """Now, and not when the turn began."""
+    """Replies with the current time, not the cached time of the turn."""
     cdef timespec now = time_of_day()
     plane.reply(b"*2\r\n", 4)
     plane.reply_integer_bulk(now.tv_sec)

@@ -1,4 +1,4 @@
-"""What the data plane reads for every request of the objects that Python code made: connections, sessions and their calls."""
+"""The attributes of Python objects (connections, sessions, calls) that the data plane reads per request."""
 
 from cpython.list cimport PyList_GET_SIZE
 from cpython.long cimport PyLong_AsLong
@@ -7,7 +7,7 @@ from cpython.object cimport Py_TYPE, PyObject
 from node.compiled.attributes cimport read
 
 cdef enum:
-    READING = 1  # EPOLLIN: the mask of a connection that requests are read from, and that takes what it is sent
+    READING = 1  # EPOLLIN: the mask of a connection that is being read and keeps up with its output
 
 cdef extern from "Python.h":
     PyObject* Py_None
@@ -19,7 +19,7 @@ cdef struct Places:
     PyObject* connection
     PyObject* database
     PyObject* resp2
-    # Where their objects keep attributes
+    # Offsets of attributes in their instances
     Py_ssize_t connection_session, connection_out, connection_queued, connection_partial, connection_careful
     Py_ssize_t connection_fd, connection_mask, connection_closing, connection_on_sent, connection_soft_since
     Py_ssize_t connection_ssl
@@ -39,7 +39,7 @@ cdef inline bint is_true(object owner, Py_ssize_t place) noexcept:
 
 
 cdef inline bint is_a(object thing, PyObject* kind) noexcept:
-    """Whether it is of this very class."""
+    """Whether `thing` is of exactly this class."""
     return <PyObject*> Py_TYPE(thing) == kind
 
 
@@ -48,8 +48,9 @@ cdef inline int fd_of(object connection) noexcept:
 
 
 cdef inline bint is_steady(object connection) noexcept:
-    """Whether requests are read from it and replies sent, and nothing else: a socket that is full, a reader in the midst of
-    something, replies that wait for replicas.
+    """Whether the connection only reads requests and sends replies.
+
+    False with a full socket, a parser in the middle of a request, or replies that wait for replicas.
     """
     return (
         not is_true(connection, at.connection_careful)
@@ -58,7 +59,7 @@ cdef inline bint is_steady(object connection) noexcept:
 
 
 cdef inline bint acts_when_sent(object connection) noexcept:
-    """Whether something is to be done as soon as its output has left."""
+    """Whether an action is pending for when the connection's output has been sent."""
     return (
         is_true(connection, at.connection_closing)
         or PyList_GET_SIZE(<object> read(connection, at.connection_on_sent)) != 0

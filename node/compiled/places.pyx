@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Where the objects of Python code keep what the data plane works with: see places.pxd."""
+"""Finds the offsets of the Python attributes that the data plane uses: see places.pxd."""
 
 from cpython.object cimport PyObject
 

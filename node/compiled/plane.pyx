@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What the files of the data plane share: the request at hand, its session, and what is due because of those before.
+"""State shared by the data plane's modules: the current request, its session, and pending work.
 
-serving.pyx shows the way of a request. Each file beside it has functions for one step, which work on this.
+serving.pyx shows the path of a request. Each neighbouring file implements one step on this state.
 """
 
 from libc.stdlib cimport free, malloc
@@ -55,26 +55,27 @@ cdef class Plane(Request):
         self._follow_observers()
 
     def _follow_observers(self):
-        """Looks at what is wanted to be known of calls."""
+        """Reloads the settings that say what to measure and log about calls."""
         self._slow_ns, self._by_run = self._timing.slow_ns, self._timing.by_run
         self._costs = self._look.costs
         self._large_request, self._large_reply = self._look.request_bytes, self._look.reply_bytes
         self._look_above = min(PIECE_BYTES, max(self._look.from_bytes, 1) - 1)
 
     def follow_tracking(self, Invalidation invalidation not None, noticed):
-        """`noticed` is what it is among those who watch changes."""
+        """`noticed` is the callback of `invalidation` in the list of change watchers."""
         self._invalidation, self._noticed = invalidation, noticed
 
     cdef int begin_turn(self) except -1:
-        """Looks at what may be another in every turn. Raises MemoryError when the node has to end for want of it."""
+        """Refreshes per-turn state. Raises MemoryError if the node is out of memory and must exit."""
         if is_exhausted():
             raise MemoryError
         self.now_ms = self._now.now_ms
         return 0
 
     cdef int reply_bulk(self, const char* data, size_t size) noexcept nogil:
-        """Lends what is long, and stays where it is until something changes: a record, which may move to get a note of its use, does
-        not.
+        """References a long value instead of copying it, if it will not move until data changes.
+
+        A value stored inside its record is copied: the record may move when an access is recorded.
         """
         cdef Lent* lent
         if size <= STRING_BYTES_MAX or not self._may_lend or self.in_unit or self._lent_count == LENT_MAX:

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a command has changed: told to replicas, to the append-only file, and to those who watch."""
+"""Propagates a command's changes to replicas and the append-only file, and notifies watchers."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.list cimport PyList_GET_SIZE
@@ -24,17 +24,17 @@ cdef enum:
     MULTI_BYTES = 15
     EXEC_BYTES = 14
 
-    # Who hears of changes
+    # Who must be notified of a change
     BY_NOBODY = 0
     BY_THE_WAITING = 1
     BY_WATCHERS = 2  # of all kinds
 
 
 cdef int apply(Plane plane, object session, Native native, size_t start, size_t end, int changes) except -2:
-    """Has others told of what the request at hand has changed, which is counted; how much that was."""
+    """Counts and propagates the current request's changes and notifies watchers; returns their number."""
     cdef int heard = _heard(plane) if plane.is_watched() else BY_NOBODY
     if heard == BY_WATCHERS or (plane.has_expired and not plane.in_unit):
-        propagate_input(plane)  # of what came before
+        propagate_input(plane)  # earlier writes go first
         _apply_in_python(plane, session, native)
         return changes
     if plane.has_expired:
@@ -61,27 +61,29 @@ cdef int apply(Plane plane, object session, Native native, size_t start, size_t 
             plane._told_from = start
         plane._told_to = end
     if heard == BY_THE_WAITING and not plane.in_unit:
-        propagate_input(plane)  # before what they take
+        propagate_input(plane)  # must precede the pops of the blocked clients
         (<Queues> plane.queues).serve_now()
     return changes
 
 
 cdef bytes in_one(Request request):
-    """What is propagated in place of a request: several commands stand between MULTI and EXEC."""
+    """The commands to propagate instead of the request; several are wrapped in MULTI and EXEC."""
     cdef bytes told = PyBytes_FromStringAndSize(request.retold.start, request.retold.size)
     return told if request.retold_count == 1 else MULTI_TEXT + told + EXEC_TEXT
 
 
 cdef bint needs_python(Plane plane) noexcept:
-    """Whether Python must know of a unit from its start, since somebody there looks at each change."""
+    """Whether Python must know of a unit from its start, because a watcher there inspects each change."""
     return plane.is_watched() and not plane._is_only_waited
 
 
 cdef int _heard(Plane plane) except -1:
-    """Who among those that watch changes has to hear of the request's. Where all are clients that wait for keys, or have sent
-    WATCH, only they do whose keys are among them: some client does in most systems, and others should not pay for it.
+    """Which watchers must be notified of the request's changes.
 
-    In a unit they hear of it here and now, and those who wait are served at its end.
+    If the only watchers are blocked clients and clients with WATCH, they are notified only when one of their
+    keys changed: most systems have some such client, and the others should not pay for it.
+
+    In a unit (a transaction or script), they are notified at once and blocked clients are served at its end.
     """
     cdef int number, heard = BY_NOBODY
     cdef bint is_touched = False
@@ -109,14 +111,14 @@ cdef int _heard(Plane plane) except -1:
 
 
 cdef int serve_waiting(Plane plane) except -1:
-    """A unit that Python knew nothing of has ended."""
+    """Serves blocked clients after a unit that ran without Python."""
     if (<Queues> plane.queues).ready:
         plane.queues.serve()
     return 0
 
 
 cdef int _apply_in_python(Plane plane, object session, Native native) except -1:
-    """Has a change applied as that of a command in Python would be: replicas, the AOF and watchers are told."""
+    """Applies changes as for a command run in Python: propagates them and notifies watchers."""
     cdef object call = <object> read(session, at.session_call)
     cdef list argv = words_of(plane)
     plane.is_unsettled = True
@@ -125,7 +127,7 @@ cdef int _apply_in_python(Plane plane, object session, Native native) except -1:
     if plane.retold_count != NOT_RETOLD:
         plane._changes.rewritten = retold_in(plane, plane.db.index)
     write(call, at.call_now, plane.now_ms)
-    if plane.in_unit:  # which somebody else has begun
+    if plane.in_unit:  # the unit was started elsewhere
         plane._after.apply(session, native.command, argv)
         return 0
     plane._pushes.current = session
@@ -135,7 +137,7 @@ cdef int _apply_in_python(Plane plane, object session, Native native) except -1:
 
 
 cdef int propagate_input(Plane plane) except -1:
-    """Tells replicas and the AOF changes that stand in a row in the input, in the words of the client."""
+    """Propagates the pending range of consecutive writes verbatim from the input."""
     if plane._told_to > plane._told_from:
         propagate(plane, plane._input + plane._told_from, plane._told_to - plane._told_from)
     plane._told_from = plane._told_to = 0
@@ -143,10 +145,10 @@ cdef int propagate_input(Plane plane) except -1:
 
 
 cdef int propagate(Plane plane, const char* data, size_t size) except -1:
-    """Tells replicas and the AOF these commands; of a transaction it gathers them until its end."""
+    """Sends encoded commands to replicas and the AOF; in a transaction, buffers them until its end."""
     cdef bytes commands
     if plane.in_unit:
-        # Several are between MULTI and EXEC already, which stand once around all.
+        # Several commands come wrapped in MULTI and EXEC, but the whole unit gets only one such pair.
         if size > MULTI_BYTES and memcmp(data, MULTI_TEXT, MULTI_BYTES) == 0:
             data += MULTI_BYTES
             size -= MULTI_BYTES + EXEC_BYTES
@@ -162,7 +164,7 @@ cdef int propagate(Plane plane, const char* data, size_t size) except -1:
 
 
 cdef int _propagate_expired(Plane plane) except -1:
-    """Tells of keys that a command of a transaction has found expired, before what the command has changed."""
+    """Propagates the keys that a command in a transaction found expired, ahead of the command's changes."""
     cdef bytes told
     if plane._invalidates:
         plane.is_unsettled = True
@@ -178,7 +180,7 @@ cdef int _propagate_expired(Plane plane) except -1:
 
 
 cdef int propagate_unit(Plane plane) except -1:
-    """Tells what a transaction has changed."""
+    """Propagates a transaction's buffered writes."""
     cdef bytes commands
     if plane._unit_commands:
         commands = bytes(plane._unit)
@@ -191,7 +193,7 @@ cdef int propagate_unit(Plane plane) except -1:
 
 
 cdef int hand_unit_over(Plane plane) except -1:
-    """The same where Python runs a part of the transaction, and so tells all of it."""
+    """Hands the buffered writes to Python, which runs part of the transaction and so propagates all of it."""
     if plane._unit_commands:
         for words in _commands_in(bytes(plane._unit)):
             plane._after.propagate(plane.db.index, words)
@@ -201,7 +203,7 @@ cdef int hand_unit_over(Plane plane) except -1:
 
 
 cdef list _commands_in(bytes encoded):
-    """The commands that a handler encoded to be propagated; without MULTI and EXEC, which are put around several later."""
+    """Decodes the commands that a handler encoded for propagation. MULTI and EXEC are re-added later."""
     cdef const char* text = PyBytes_AS_STRING(encoded)
     cdef size_t here = 0, end = PyBytes_GET_SIZE(encoded)
     cdef int64_t count, size

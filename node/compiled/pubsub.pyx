@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""PUBLISH and SPUBLISH, as `node.clients.pubsub` has them, of those who do not hear what they publish."""
+"""PUBLISH and SPUBLISH as in `node.clients.pubsub`, for publishers that have no subscriptions."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.dict cimport PyDict_GetItem
@@ -17,14 +17,14 @@ from node.compiled.request cimport PASS
 from node.compiled.sending cimport push
 
 cdef enum:
-    LENGTHS_BYTES = 96  # what stands around the words of a message, at most
+    LENGTHS_BYTES = 96  # upper bound on the RESP framing of a message
 
 cdef Py_ssize_t _speaks
 cdef object _resp3
 
 
 cdef class Publisher:
-    """What publishing needs of a node's subscriptions: who hears a channel, a pattern, the shard channels of a slot."""
+    """The node's subscriptions that publishing needs: by channel, by pattern, and shard channels by slot."""
 
     cdef object pubsub
     cdef dict channels, patterns, slots
@@ -41,7 +41,7 @@ cdef char* _put_bulk(char* out, const char* data, size_t size) noexcept:
 
 
 cdef bytes _message(Plane plane, bytes head, bytes pattern):
-    """The request's channel and message behind `head`, which says what they are."""
+    """Encodes the request's channel and message after `head`, which gives the message type."""
     cdef size_t size = PyBytes_GET_SIZE(head) + plane.sizes[1] + plane.sizes[2] + LENGTHS_BYTES
     cdef char* start
     cdef char* out
@@ -60,7 +60,7 @@ cdef bytes _message(Plane plane, bytes head, bytes pattern):
 
 cdef int _deliver(Plane plane, dict audience, bytes array) except -1:
     cdef bytes pushed = None
-    for session in list(audience):  # who reads too little is closed, and leaves
+    for session in list(audience):  # a slow subscriber is closed and removed during the loop
         if read(session, _speaks) != <PyObject*> _resp3:
             push(plane, session, array)
         else:
@@ -71,7 +71,7 @@ cdef int _deliver(Plane plane, dict audience, bytes array) except -1:
 
 
 cdef int _publish(Plane plane, dict audience, bytes head, list patterns, bint sharded) except -2:
-    """Delivers to an audience (None: nobody) and to those of patterns, and tells other nodes."""
+    """Delivers to `audience` (None: nobody) and the subscribers of `patterns`; forwards to other nodes."""
     cdef Publisher publisher = <Publisher> plane.publisher
     cdef Py_ssize_t receivers = len(audience) if audience is not None else 0
     cdef Py_ssize_t queued
@@ -107,7 +107,7 @@ cdef int publish(Plane plane) except -2:
     if plane.is_subscribed:
         return PASS
     if plane.in_unit and (plane._invalidates or (PyList_GET_SIZE(plane._sinks) and not plane._by_slot)):
-        return PASS  # the message has its place among what the unit tells replicas, or clients that track
+        return PASS  # the message must stay in order with the unit's propagation and invalidations
     if publisher.channels or publisher.patterns:
         channel = plane.word(1)
         audience = PyDict_GetItem(publisher.channels, channel)
@@ -131,7 +131,7 @@ cdef int spublish(Plane plane) except -2:
 
 
 def install(Plane plane not None, pubsub, dict channels, dict patterns, dict slots, int turn_messages, session, resp3):
-    """`pubsub` is the node's; see `Publisher` for what it keeps. `session` is the class."""
+    """`pubsub` is the node's; see `Publisher` for its tables. `session` is the session class."""
     global _speaks, _resp3
     cdef Publisher publisher = Publisher()
     _speaks, _resp3 = place_of(session, "speaks"), resp3

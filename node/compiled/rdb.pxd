@@ -1,4 +1,4 @@
-"""Numbers of the RDB format: see `node.rdb.file` and `node.rdb.primitives`."""
+"""Constants of the RDB format: see `node.rdb.file` and `node.rdb.primitives`."""
 
 cdef enum:
     OP_IDLE = 248

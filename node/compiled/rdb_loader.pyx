@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""RDB records to tables (`node.rdb.file` describes them), without a Python object for a key or a value.
+"""Loads RDB records (see `node.rdb.file`) into tables, without a Python object per key or value.
 
-Taken is what is whole, right and usual. Everything else (damage, a key whose time is over, what modules have) stays for Python
-to read, which has the texts of all errors. So nothing here believes a length before the bytes are there, and memory is taken for
-what was read, never for what is announced.
+Only complete, valid and ordinary records are loaded here. The rest (corruption, expired keys, module data) is
+left to Python, which has all error messages. No length is trusted before its bytes have arrived: memory is
+allocated for what was read, never for what is announced.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
@@ -28,9 +28,9 @@ from node.engine.table cimport find, hash_of, insert
 from node.engine.values cimport Loaded
 
 
-cdef struct Told:  # what stands before a key's type
+cdef struct Told:  # the metadata before a key's type
     int64_t deadline_ms  # 0: none
-    int64_t idle_s, frequency  # -1: nothing is told
+    int64_t idle_s, frequency  # -1: not given
 
 
 cdef bint _read_told(Input* data, Told* told) noexcept nogil:
@@ -58,7 +58,7 @@ cdef bint _read_told(Input* data, Told* told) noexcept nogil:
 
 
 cdef bint _store(Table table, Text* key, uint64_t hashed, const Content* content, int64_t deadline_ms, uint32_t note) except -1:
-    """False when the key is there. The note of its use is 0 where there is none."""
+    """Inserts the key; False if it already exists. `note` is its LRU/LFU data, 0 for none."""
     cdef char* record
     if find(&table.data, key.start, key.size, hashed) != NULL:
         return False
@@ -75,12 +75,12 @@ def adopt_keys(
     Keyspace database not None, bytes data not None, Py_ssize_t start, Py_ssize_t bytes_max, now_ms, UseClock uses, int64_t used_ms,
     bint is_valkeys
 ):
-    """Stores the keys from `start` on in a database, about `bytes_max` bytes of them, up to the first that is not usual.
+    """Loads about `bytes_max` bytes of keys from offset `start`, stopping at the first unusual key.
 
-    Returns where that begins, how many were stored, how many bytes are missing of it (0: it is for Python to read), and
-    whether its key is there already. One whose time is over at `now_ms` (None: none is) is not usual. `uses` makes notes
-    of the keys' use for the time `used_ms`, where that is observed; None makes none. `is_valkeys` says that the file is,
-    where some types mean something else.
+    Returns that key's offset, the number of keys stored, how many of that key's bytes are missing (0: Python
+    must read it), and whether it already exists. A key that is expired at `now_ms` is unusual (None: no key
+    is expired). `uses` creates the keys' LRU/LFU data as of `used_ms`, if access is tracked; None creates
+    none. `is_valkeys` marks a Valkey file, in which some type codes mean something else.
     """
     cdef const unsigned char* begin = <const unsigned char*> PyBytes_AS_STRING(data)
     cdef const unsigned char* stop = begin + min(start + bytes_max, PyBytes_GET_SIZE(data))

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Tables to the records of RDB files (`node.rdb.file` describes them), without a Python object for a key or a value.
+"""Writes tables as RDB records (see `node.rdb.file`), without a Python object per key or value.
 
-Writing changes nothing in what it reads, not even a count of references, so a child process that saves copies next to none
-of the memory that it shares.
+Writing modifies nothing that it reads, not even a reference count, so a saving child process copies almost
+none of its shared memory.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -24,10 +24,10 @@ from node.engine.values cimport Saving
 
 
 cdef enum:
-    AHEAD = 16  # places of a bucket whose keys are fetched from memory together
+    AHEAD = 16  # bucket entries whose keys are prefetched together
     LINE_BYTES = 64
     STEP_BYTES = 16384
-    FETCHED_LINES = 4  # of a small collection
+    FETCHED_LINES = 4  # cache lines prefetched for a small collection
     LONG_BYTES = 1 << 20  # a longer string is not compressed, and is written in steps
 
 
@@ -37,7 +37,7 @@ cdef inline void _put_byte(Buffer* out, int byte) noexcept nogil:
 
 
 cdef int _put_usage(Buffer* out, const char* record, usage) except -1:
-    """What is known of a key's last use."""
+    """Writes a key's idle time or frequency, if known."""
     idle_s, freq = usage(note_of(record))
     if idle_s is not None:
         _put_byte(out, OP_IDLE)
@@ -53,7 +53,7 @@ cdef inline bint _is_long_string(const char* record) noexcept nogil:
 
 
 cdef void _put_more(Saving* to, const char* record) noexcept nogil:
-    """The next step of a value."""
+    """Writes the next step of a value."""
     cdef size_t size
     if not _is_long_string(record):
         save_value(record, to)
@@ -65,7 +65,7 @@ cdef void _put_more(Saving* to, const char* record) noexcept nogil:
 
 
 cdef int _put_key(Saving* to, const char* record, usage) except -1:
-    """All before the value, and the first step of that. Its type's code stands before the key, and is known behind it."""
+    """Writes the metadata, the key and the value's first step. The type code is filled in afterwards."""
     cdef size_t code_at
     cdef int code = STRING_CODE
     if record[0] & TIMED:
@@ -86,7 +86,7 @@ cdef int _put_key(Saving* to, const char* record, usage) except -1:
 
 
 cdef void _fetch(const uint64_t* entries, size_t count) noexcept nogil:
-    """Brings keys with their values near. They are spread over the memory, and what is fetched together takes one wait."""
+    """Prefetches keys and values. They are scattered in memory, and fetching them together costs one wait."""
     cdef size_t at, line
     cdef const char* record
     for at in range(count):
@@ -107,7 +107,7 @@ cdef const Records* _records_of(Slots slots, int slot) noexcept nogil:
 
 
 cdef void _approach(Slots slots, int slot) noexcept nogil:
-    """Most slots have few keys. So tables, buckets and records of those to come are fetched, each when the one before is there."""
+    """Prefetches the next slots' tables, buckets and records, one stage per call: most slots are small."""
     cdef const Bucket* bucket
     cdef size_t at
     if slot + 3 >= SLOTS:
@@ -123,18 +123,18 @@ cdef void _approach(Slots slots, int slot) noexcept nogil:
 
 
 cdef class TableWriter:
-    """Writes a database's keys with their values: each `step()` returns the next bytes, `goes_on` says whether there may be more, and
-    `keys` how many were begun in the step.
+    """Writes a database's keys and values. The tables must not change between steps.
 
-    The tables must not change in between. `reader` says who reads hashes whose fields have deadlines:
-    `node.rdb.primitives.FieldExpiry`. `usage` reads the notes of the keys' use.
+    Each `step()` returns the next bytes; `goes_on` says whether there may be more, and `keys` how many keys
+    the step started. `reader` selects the format for hashes with expiring fields: see
+    `node.rdb.primitives.FieldExpiry`. `usage` decodes a key's LRU/LFU data.
     """
 
     cdef Slots _slots
     cdef object _usage
     cdef int _slot
-    cdef size_t _index, _place  # of the next key in that slot
-    cdef const char* _record  # whose value is not whole yet, while `_saving` goes on
+    cdef size_t _index, _place  # position of the next key in that slot
+    cdef const char* _record  # the record with a partly written value, while `_saving.goes_on`
     cdef Saving _saving
     cdef readonly bint goes_on
     cdef readonly size_t keys
@@ -147,7 +147,7 @@ cdef class TableWriter:
         close_saving(&self._saving)
 
     def step(self, size_t bytes_max):
-        """Up to so many bytes, or some more."""
+        """The next bytes, about `bytes_max`; a step may overshoot."""
         cdef Saving* to = &self._saving
         clear(&to.out)
         self.keys = 0
@@ -158,7 +158,7 @@ cdef class TableWriter:
         return PyBytes_FromStringAndSize(to.out.start, to.out.size)
 
     cdef int _write_on(self, size_t bytes_max) except -1:
-        """The keys of a bucket, until there is enough or a value needs more steps."""
+        """Writes a bucket's keys, until the output is large enough or a value needs more steps."""
         cdef Saving* to = &self._saving
         cdef Bucket* bucket
         cdef const char* record

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""From a socket's bytes to the words of a request."""
+"""Parses a socket's bytes into the arguments of a request."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
@@ -23,11 +23,11 @@ cdef extern from "<sys/socket.h>" nogil:
     ssize_t recv(int fd, void* buffer, size_t size, int flags)
 
 cdef enum:
-    BATCH = 16  # requests whose records are brought near at the same time
+    BATCH = 16  # requests whose records are prefetched together
 
 
 cdef int parse(Plane plane, size_t* place, size_t end) noexcept:
-    """Finds the words of the request at `place`, and moves `place` behind it."""
+    """Parses the request at offset `place` and advances `place` past it."""
     cdef const char* data = plane._input
     cdef size_t here = place[0]
     cdef int64_t number = 0
@@ -49,7 +49,7 @@ cdef int parse(Plane plane, size_t* place, size_t end) noexcept:
         if found != REQUEST:
             return found
         if number > WORD_BYTES_MAX:
-            return ODD  # the careful reader knows what is too long, and copies what is long once
+            return ODD  # Python's parser enforces the limit and copies a long argument only once
         if here + number + 2 > end:
             plane.missing = here + number + 2 - end
             return UNFINISHED
@@ -64,7 +64,7 @@ cdef int parse(Plane plane, size_t* place, size_t end) noexcept:
 
 
 cdef int header(const char* data, size_t* place, size_t end, int64_t* number) noexcept:
-    """Reads a length of up to nine digits behind the character at `place`, and moves `place` behind its line."""
+    """Parses a length of up to nine digits after the type byte at `place`, and advances past the line."""
     cdef size_t here = place[0] + 1, start = here
     cdef int64_t value = 0
     cdef int digit
@@ -88,13 +88,13 @@ cdef int header(const char* data, size_t* place, size_t end, int64_t* number) no
 
 
 cdef list words_of(Plane plane):
-    """The request at hand for Python."""
+    """The current request as a list of `bytes`."""
     cdef int word
     return [PyBytes_FromStringAndSize(plane.words[word], plane.sizes[word]) for word in range(plane.count)]
 
 
 cdef ssize_t receive_once(object connection, char* data) except -2:
-    """Like recv(2) with room for READ_BYTES, whatever the connection's socket speaks."""
+    """Like recv(2) into a buffer of READ_BYTES, with or without TLS."""
     cdef SslHandle tls = <object> read(connection, at.connection_ssl)
     cdef int fd = fd_of(connection)
     cdef bint is_drained
@@ -113,8 +113,9 @@ cdef ssize_t receive_once(object connection, char* data) except -2:
 
 
 cdef bint may_end(const char* data, size_t place, size_t end) noexcept:
-    """Whether a transaction may end in what has come of it from `place` on, or its client wait for replies: there is
-    the word EXEC, in letters of any case, or the end of a request.
+    """Whether the transaction may be complete, or its client may be waiting for replies.
+
+    True if the input from `place` on contains EXEC (case-insensitive) or stops at the end of a request.
     """
     cdef const char* found
     if data[end - 1] == c"\n":
@@ -137,9 +138,7 @@ cdef bint may_end(const char* data, size_t place, size_t end) noexcept:
 
 
 cdef size_t approach_requests(Plane plane, size_t place, size_t end) noexcept:
-    """Does what `approach` does for the first keys of the next requests in the input; returns where those behind
-    them begin.
-    """
+    """Prefetches the first key of each of the next requests, like `approach`; returns their end offset."""
     cdef const char* keys[BATCH]
     cdef size_t[BATCH] sizes
     cdef int[BATCH] slots
@@ -149,7 +148,7 @@ cdef size_t approach_requests(Plane plane, size_t place, size_t end) noexcept:
     cdef PyObject* found
     cdef Bucket* bucket
     while count < BATCH and place < end and parse(plane, &place, end) == REQUEST:
-        if not word:  # the others are likely to be of the same command
+        if not word:  # the other requests probably have the same command
             native = find(plane) if plane.count else None
             word = 3 if native is not None and is_keyless(native) else 1  # scripts
         if plane.count > word:

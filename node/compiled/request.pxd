@@ -5,20 +5,20 @@ from node.engine.request cimport Request as Whole
 
 cdef enum:
     WORDS_MAX = 1024
-    PASS = -1  # a handler's answer when the request is Python's to run; nothing has been done
+    PASS = -1  # returned by a handler that did nothing and leaves the request to Python
 
 
 cdef class Request(Whole):
-    cdef int[WORDS_MAX] key_slots  # of the words that are keys
-    cdef Slots slots  # of the database
-    cdef int first_key  # the word of the first that `place_key` was given
-    # What `Plane` decides for all requests, or for each
-    cdef char* _input  # where the requests at hand are
+    cdef int[WORDS_MAX] key_slots  # by argument index; set for keys only
+    cdef Slots slots  # the database's tables
+    cdef int first_key  # index of the first argument passed to `place_key`
+    # Set by `Plane`, for all requests or for each
+    cdef char* _input  # the requests being served
     cdef list _sinks, _watchers
-    cdef bint _tells_bytes  # all who are told now take them so, and nobody watches
+    cdef bint _tells_bytes  # all sinks accept encoded commands, and there are no watchers
     cdef bint _by_slot
     cdef const unsigned char* _served
-    cdef size_t _start  # of the request at hand
+    cdef size_t _start  # offset of the current request
 
     cdef object word(self, int word)
     cdef bint place_key(self, int word) noexcept

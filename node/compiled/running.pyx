@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Runs a command, and notes what that took."""
+"""Runs a command and records how long it took."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t
@@ -23,7 +23,7 @@ from node.compiled.waiting import tell_slow
 
 
 cdef int run_command(Plane plane, object session, Native native, size_t start, size_t end) except -2:
-    """Runs a compiled command, times it, and applies what it changed."""
+    """Runs a compiled command, times it, and applies its changes."""
     cdef int changes, word
     cdef size_t before = plane.out_bytes
     if not place_keys(plane, native):
@@ -56,15 +56,13 @@ cdef int run_command(Plane plane, object session, Native native, size_t start, s
 
 
 cdef int _run_whole(Plane plane, object session, Native native) except -2:
-    """Runs a command of the engine; how many changes it made (or found made, of expired keys), PASS if its client has to
-    wait for a key.
-    """
+    """Runs an engine command. Returns the number of changes, counting expiry, or PASS if it must block."""
     cdef object why
     plane.begin()
     native.whole(plane)
     if plane.refusal.size:
         if plane.obeys:
-            return PASS  # Python looks into what a primary's command is refused for
+            return PASS  # Python handles errors of commands from the primary
         why = PyBytes_FromStringAndSize(plane.refusal.start, plane.refusal.size)
         native.command.counts.failed += 1
         plane._stats.count_error(why)
@@ -77,7 +75,7 @@ cdef int _run_whole(Plane plane, object session, Native native) except -2:
 
 
 cdef int _note_use(Plane plane, Native native, int word) except -1:
-    """Notes that a key of the request at hand was used."""
+    """Records an access to the key in argument `word`."""
     cdef Key key
     cdef uint32_t before, after
     if plane.find(&key, word):
@@ -89,7 +87,7 @@ cdef int _note_use(Plane plane, Native native, int word) except -1:
 
 
 cdef int look_closer(Plane plane, object session, Native native, size_t out_before, size_t start, size_t end) except -1:
-    """The request at hand, from `start` to `end`, has just run: see node.observe.closer_look."""
+    """Inspects the request that has just run, input `start` to `end`: see node.observe.closer_look."""
     cdef int64_t request_bytes = end - start, reply_bytes = plane.out_bytes + plane._lent_bytes - out_before
     if request_bytes >= plane._large_request or reply_bytes >= plane._large_reply:
         plane._look.on_large(session, native.command, words_of(plane), request_bytes, reply_bytes)
@@ -102,14 +100,14 @@ cdef int look_closer(Plane plane, object session, Native native, size_t out_befo
 
 
 cdef int count_wait(Plane plane, Native native) except -1:
-    """The request at hand, which `run_command` has passed on, has its client wait: it has run all the same."""
+    """Counts a request that blocked its client as a call, although `run_command` returned PASS."""
     plane._running = native
     plane._calls += 1
     return 0
 
 
 cdef int end_run(Plane plane, object session) except -1:
-    """One reading of the clock ends a run of requests for the same command: see node.observe.commandstats."""
+    """Ends a run of requests for the same command with one clock read: see node.observe.commandstats."""
     cdef int64_t elapsed_ns
     cdef object command
     cdef int calls = plane._calls
@@ -129,12 +127,12 @@ cdef int end_run(Plane plane, object session) except -1:
         parse(plane, &place, INPUT_BYTES_MAX)
         tell_slow(plane._timing, session.blocked, session, command, words_of(plane), elapsed_ns)
         place = plane._start
-        parse(plane, &place, INPUT_BYTES_MAX)  # the request at hand is to run yet
+        parse(plane, &place, INPUT_BYTES_MAX)  # the current request has yet to run
     return 0
 
 
 cdef int note_time(Plane plane, object command, int64_t elapsed_ns, int calls) noexcept:
-    """Counts calls, and what they took together."""
+    """Counts `calls` calls and their total time."""
     (<CallCounts> <object> read(command, at.command_counts)).count(elapsed_ns, calls)
     if not plane.in_unit:
         plane._stats.commands_ns += elapsed_ns

@@ -1,13 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Scripts run, and call compiled commands, without Python in between.
+"""Runs scripts, and the compiled commands they call, without going through Python.
 
-`EVAL` and its kin are compiled commands themselves (`run_script`) where the script is known and nothing is to be asked
-before it runs. All that Python knows of scripts that run (`node.scripting.runs.Run`, a unit of changes) is made when it is
-needed: `Calls.involve`.
+EVAL and its variants are compiled commands themselves (`_run_script`) if the script is cached and needs no
+prior checks. Python's state for a running script (`node.scripting.runs.Run`, a unit of changes) is created
+only on demand, by `Calls.involve`.
 
-`redis.call` comes to `Calls.serve`, by way of lua/bridge.pyx. Its request is encoded into the input of a plane that scripts have
-for themselves, and runs there as one of a transaction would. What is not compiled, may not run now, or passes is run by Python.
-Before that, what has changed so far is handed over, so that replicas are told all in order.
+`redis.call` reaches `Calls.serve` through lua/bridge.pyx. The request is encoded into the input of a separate
+plane for scripts, and runs there like a command in a transaction. Python runs a command that is not compiled,
+may not run here now, or returns PASS. The changes so far are handed over first, so that replicas get them in
+order.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -33,11 +34,11 @@ from node.engine.numbers cimport write_integer
 
 cdef enum:
     REQUEST_BYTES_MAX = 1048576
-    LENGTH_BYTES = 32  # of what stands around a word
+    LENGTH_BYTES = 32  # RESP framing of one argument
     ANY_SLOT = -1
 
 
-# Where the attributes are that are used by every script
+# Offsets of the attributes that every script run uses
 cdef struct Places:
     Py_ssize_t script_name, script_flags, script_interpreter, script_is_kept, scripts_last
     Py_ssize_t interpreter_bridge, interpreter_broken
@@ -46,33 +47,34 @@ cdef Places at
 
 
 cdef class Calls(Commands):
-    """One per node: the script that runs, and what it calls."""
+    """One per node: the running script and its calls."""
 
-    cdef Plane clients, plane  # `plane` is for what is called
+    cdef Plane clients, plane  # `plane` runs the script's calls
     cdef object runs, service, scripts
-    cdef dict by_text, by_name  # of scripts
+    cdef dict by_text, by_name  # the cached scripts
     cdef set debugged
     cdef size_t collect_bytes
-    cdef object session  # of the script that runs, None while there is none
-    cdef object run, put  # see node.scripting.runs; None while Python need not know of it
-    # What begins a run that Python does not know
+    cdef object session  # the running script's session, or None
+    cdef object run, put  # see node.scripting.runs; None until Python is involved
+    # What `involve` needs to create the run in Python
     cdef object name, flags
     cdef bint is_function, read_only
     cdef int key_count, first_slot
     # What may run
-    cdef bint is_open  # whether compiled commands may
-    cdef bint is_bound  # whether the plane knows the session as it is now
+    cdef bint is_open  # whether compiled commands may run
+    cdef bint is_bound  # whether the plane has the session's current state
     cdef bint may_write, wrote
-    cdef bint is_alone  # whether nothing but compiled commands has changed anything in this unit
-    cdef int slot  # to which keys are bound; ANY_SLOT: to none
+    cdef bint is_alone  # whether only compiled commands have made changes in this unit
+    cdef int slot  # the slot that all keys must be in, or ANY_SLOT
 
     def __init__(self, Plane clients not None):
         self.clients, self.plane = clients, clients.within
         clients.scripts = self
 
     def connect(self, runs, service, set debugged, size_t collect_bytes, script: type, interpreter: type):
-        """`service` is node.scripting.service's; `debugged` has the sessions that want the debugger. A state of Lua that
-        holds more than `collect_bytes` after a script is asked to collect.
+        """`service` is from node.scripting.service; `debugged` has the sessions that want the debugger.
+
+        A Lua state that holds more than `collect_bytes` after a script is garbage-collected.
         """
         self.runs, self.service, self.debugged, self.collect_bytes = runs, service, debugged, collect_bytes
         self.call, self.scripts = runs.call, service.scripts
@@ -83,7 +85,7 @@ cdef class Calls(Commands):
         at.interpreter_bridge, at.interpreter_broken = place_of(interpreter, "bridge"), place_of(interpreter, "broken")
 
     def begin(self, session, run, bint may_write, slot, bint is_alone):
-        """A script begins to run that Python knows, perhaps not alone in its unit."""
+        """Starts a script that Python already knows of; its unit may contain other changes."""
         self.run = run
         self._begin(session, may_write, ANY_SLOT if slot is None else slot, is_alone)
 
@@ -94,7 +96,7 @@ cdef class Calls(Commands):
         return 0
 
     def involve(self):
-        """Has Python know of the script that runs, if one does."""
+        """Registers the running script, if any, with Python."""
         if self.session is not None and self.run is None:
             self.clients.is_unsettled = True
             set_time(self.clients, self.session)
@@ -107,13 +109,13 @@ cdef class Calls(Commands):
             self.run.wrote = self.wrote
 
     def leave(self):
-        """Python is about to run or to tell something."""
+        """Hands the pending changes over, before Python runs or propagates something."""
         self.involve()
         hand_unit_over(self.plane)
         self.is_bound = self.is_alone = False
 
     def close(self):
-        """From here on all commands of this script are Python's."""
+        """Leaves all further commands of this script to Python."""
         self.leave()
         self.is_open = False
 
@@ -138,12 +140,12 @@ cdef class Calls(Commands):
         return 0
 
     def drop(self):
-        """Nobody will be told what the script has changed."""
+        """Discards the script's changes that are waiting to be propagated."""
         self.plane._unit.clear()
         self.plane._unit_commands = 0
 
     cdef bint _bind(self) except -1:
-        """Has the plane look at the session; whether compiled commands may run."""
+        """Binds the plane to the session; True if compiled commands may run."""
         cdef Plane plane = self.plane
         plane.now_ms = self.clients.now_ms if self.run is None else self.session.call.now_ms
         if bind(plane, self.session):
@@ -154,7 +156,7 @@ cdef class Calls(Commands):
         return True
 
     cdef bint _has_its_keys(self, Native native) noexcept:
-        """Whether the request is for keys of the slot that the script is bound to."""
+        """Whether the request's keys are in the script's slot."""
         return place_keys(self.plane, native) and self.plane.key_slots[1] == self.slot
 
     cdef bint _may_run(self, Native native) except -1:
@@ -188,7 +190,7 @@ cdef class Calls(Commands):
 
 
 cdef size_t _take_request(Plane plane, State* state) noexcept:
-    """Encodes the request on Lua's stack as the plane's input; its size, 0 for one that is too long, or none."""
+    """Encodes the request on Lua's stack as the plane's input; returns its size, 0 if too long or invalid."""
     cdef char* start = plane._buffer
     cdef char* out = start
     cdef const char* text
@@ -217,7 +219,7 @@ cdef size_t _take_request(Plane plane, State* state) noexcept:
     return out - start
 
 
-# EVAL, FCALL and their kin
+# EVAL, FCALL and their variants
 
 cdef enum:  # node.scripting.script_flags
     NO_WRITES = 1
@@ -226,7 +228,7 @@ cdef enum:  # node.scripting.script_flags
 
 
 cdef bint _takes_keys(Plane plane, int key_count) noexcept:
-    """Whether a script with these keys may run here: all are served, and where there are slots, share one."""
+    """Whether a script with these keys may run here: all are served and, in a cluster, share a slot."""
     cdef int word
     if not key_count and plane._by_slot:
         return False
@@ -270,7 +272,7 @@ cdef int _run(Plane plane, bytes name, script_flags, int library, object interpr
 
 
 cdef int _run_script(Plane plane, dict scripts, bint read_only) except -2:
-    """Runs the script that `scripts` has by the second word."""
+    """Looks up the first argument in `scripts` and runs that script."""
     cdef object script = scripts.get(plane.word(1)), all_scripts
     cdef int done
     if script is None:
@@ -296,7 +298,7 @@ cdef int _run_function(Plane plane, bint read_only) except -2:
 
 
 cdef int _perform_for(Plane plane, Calls calls, Bridge bridge, interpreter, Job* job) except -1:
-    """Runs it, and replies."""
+    """Runs the job and replies."""
     cdef size_t start = plane.out_bytes
     try:
         if not bridge.perform(job, plane):
@@ -346,7 +348,7 @@ cdef int fcall_ro(Plane plane) except -2:
 
 
 def install(Plane plane not None, Plane within not None):
-    """`within` is one like `plane`, for what scripts call."""
+    """`within` is a second plane, for the commands that scripts call."""
     plane.within = within
     within.in_unit = True
     declare(plane, b"EVAL", eval_)

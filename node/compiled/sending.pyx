@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Replies on their way to a client."""
+"""Sends replies to clients."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.list cimport PyList_GET_SIZE
@@ -28,14 +28,12 @@ cdef extern from "<sys/socket.h>" nogil:
     int MSG_NOSIGNAL
 
 cdef enum:
-    LONG_BYTES = 16384  # so long replies are sent at once rather than copied
+    LONG_BYTES = 16384  # replies of this size are sent at once instead of copied
     LONG_MESSAGE_BYTES = 16384  # as in node.server.connection
 
 
 cdef int collect(Plane plane, object connection) except -1:
-    """Sends the replies so far, if they are long and may leave now, and makes them a piece of the connection's output
-    otherwise.
-    """
+    """Sends the buffered replies if they are long and may be sent now; else queues them on the connection."""
     cdef size_t sent = 0, size = plane.out_bytes + plane._lent_bytes
     if size >= LONG_BYTES:
         sent = _send_now(plane, connection)
@@ -50,9 +48,9 @@ cdef int collect(Plane plane, object connection) except -1:
 
 
 cdef size_t _send_now(Plane plane, object connection) except? 0:
-    """Sends replies from where they are, without a copy of them; how much the socket took.
+    """Sends the replies without copying them; returns how many bytes the socket accepted.
 
-    They may leave before the end of the turn when nobody is told of any change before, and nothing is sent before them.
+    Replies may be sent before the end of the turn only if no propagation and no earlier output is pending.
     """
     cdef iovec[2 * LENT_MAX + 1] parts
     cdef msghdr message
@@ -71,13 +69,13 @@ cdef size_t _send_now(Plane plane, object connection) except? 0:
     message.msg_iov, message.msg_iovlen = parts, _parts(plane, parts)
     sent = sendmsg(fd_of(connection), &message, MSG_NOSIGNAL)
     if sent <= 0:
-        return 0  # why is found again at the end of the turn
+        return 0  # the send at the end of the turn finds the cause
     plane._stats.sent(sent)
     return sent
 
 
 cdef int _parts(Plane plane, iovec* parts) noexcept nogil:
-    """The replies in order, those that are lent between the others; in how many parts they are."""
+    """Fills `parts` with the replies in order, interleaving the lent values; returns the number of parts."""
     cdef size_t start = 0
     cdef int number, count = 0
     for number in range(plane._lent_count):
@@ -91,7 +89,7 @@ cdef int _parts(Plane plane, iovec* parts) noexcept nogil:
 
 
 cdef bytes _rest(Plane plane, size_t sent):
-    """The replies without the first so many bytes."""
+    """The replies without their first `sent` bytes."""
     cdef iovec[2 * LENT_MAX + 1] parts
     cdef bytes rest
     cdef char* out
@@ -111,7 +109,7 @@ cdef bytes _rest(Plane plane, size_t sent):
 
 
 cdef int push(Plane plane, object session, bytes message) except -1:
-    """Queues a message to another session behind everybody's replies: `Connection.push` in the ordinary case."""
+    """Queues a message for another session, after the replies. A fast path for `Connection.push`."""
     cdef object connection = <object> read(session, at.session_transport)
     if (
         not is_a(connection, at.connection)
@@ -126,7 +124,7 @@ cdef int push(Plane plane, object session, bytes message) except -1:
 
 
 cdef int flush(Plane plane, list connections) except -1:
-    """Sends what has gathered for connections."""
+    """Sends the pending output of these connections."""
     cdef object connection
     cdef int fd
     for connection in connections:
@@ -142,7 +140,7 @@ cdef int flush(Plane plane, list connections) except -1:
 
 
 cdef bint _send_output(Plane plane, object connection) except -1:
-    """Sends a connection's output; False when that is Python's."""
+    """Sends a connection's output; False if Python must do it."""
     cdef list out = <list> read(connection, at.connection_out)
     cdef SslHandle tls = <object> read(connection, at.connection_ssl)
     cdef int fd = fd_of(connection)

@@ -1,11 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The way of a client's requests: from what its socket has to the replies, without a Python object for a request.
+"""The path of a client's requests, from socket to replies, without a Python object per request.
 
-`receive` reads a socket once. Each request that is whole in what came (`_serve_all`) is one of three (`_serve_one`): a command
-that may run here now, which does (running.pyx), a part of a transaction (transactions.pyx), or Python's. Those become lists of
-`bytes`, and Python runs them in their turn. So there is one place for every gate, rare case and error, and it is Python's.
+`receive` reads a socket once. `_serve_all` passes each complete request to `_serve_one`, which has three
+cases: a command that may run here runs at once (running.pyx), part of a transaction goes to
+transactions.pyx, and anything else is left to Python. Such requests become lists of `bytes`, and Python runs
+them in order. So every gate, rare case and error is handled in one place, in Python.
 
-Which commands may run here is decided when the node's condition changes (natives.pyx), not for each request.
+The set of commands that may run here is computed when the node's state changes (natives.pyx), not each time.
 """
 
 from cpython.bytearray cimport PyByteArray_AS_STRING
@@ -34,24 +35,22 @@ from node.compiled.waiting cimport begin_wait
 from node.registry.spec import Flag
 
 cdef enum:
-    PIPELINE_BYTES = 128  # with so much input there is more than one request
+    PIPELINE_BYTES = 128  # this much input is taken to be a pipeline
     EXEC_BYTES = 14
-    LOGIN_WORDS_MAX = 7  # and bytes: within the bounds of node.resp.request for a client that has not logged in
+    LOGIN_WORDS_MAX = 7  # both limits are within those of node.resp.request for unauthenticated clients
     LOGIN_BYTES_MAX = 4096
-    LONG_BYTES = 4096  # of a word that lacks as much, more is received at once
+    LONG_BYTES = 4096  # if an argument is missing this many bytes, the socket is read again at once
 
-    # How a request may be found beside UNFINISHED, REQUEST and ODD
-    TRANSACTION = 3  # the first of a transaction whose end is still to come
-    STOPPED = 4  # its client waits, or is gone: what follows is kept, or nobody's
-    LATER = 5  # there is no time for it in this turn
+    # States of a request besides UNFINISHED, REQUEST and ODD
+    TRANSACTION = 3  # it starts a transaction whose end has not arrived
+    STOPPED = 4  # the client is blocked or gone: the remaining input is held or dropped
+    LATER = 5  # no time is left for it in this turn
 
 cdef object _NO_AUTH = int(Flag.NO_AUTH)
 
 
 cdef int receive(Plane plane, object connection) except -1:
-    """Reads a connection's socket once, and serves the requests that are whole; 1 when some are left for the next
-    turn.
-    """
+    """Reads the socket once and serves the complete requests; 1 if some are left for the next turn."""
     cdef object partial = <object> read(connection, at.connection_partial)
     cdef size_t held = 0
     cdef ssize_t got
@@ -63,7 +62,7 @@ cdef int receive(Plane plane, object connection) except -1:
         held = len(partial)
     got = receive_once(connection, plane._buffer + held)
     if got < 0 and errno == EAGAIN and type(partial) is bytes:
-        got = 0  # whole requests may be left from the last turn
+        got = 0  # complete requests may be left from the last turn
     elif got == 0 and plane._io is None and (<Entrance> plane.entrance).dismiss(connection):
         return 0
     elif got <= 0:
@@ -71,7 +70,7 @@ cdef int receive(Plane plane, object connection) except -1:
         plane.is_unsettled = True
         if got == 0:
             if connection.hung_up() is True:
-                plane.is_unsettled = was_unsettled  # nobody hears of it
+                plane.is_unsettled = was_unsettled  # nobody needs to be notified
         elif errno != EAGAIN and errno != EINTR:
             connection.fail(strerror(errno).decode())
         return 0
@@ -79,7 +78,7 @@ cdef int receive(Plane plane, object connection) except -1:
 
 
 cdef int serve_input(Plane plane, object connection, char* data, size_t size) except -1:
-    """The same of what was received: it is a thread's, or behind the place for what was kept."""
+    """Serves received bytes. `data` is in a thread's batch, or in `_buffer` after space for the leftover."""
     cdef object session = <object> read(connection, at.connection_session)
     cdef size_t end
     plane._stats.received(size)
@@ -98,8 +97,9 @@ cdef int serve_input(Plane plane, object connection, char* data, size_t size) ex
 
 
 cdef size_t _join_partial(Plane plane, object connection, char* data, size_t size) except? 0:
-    """Makes what was received the plane's input, behind what was kept of the last time. Returns its end, or 0 when all of it is
-    a transaction that goes on.
+    """Sets the plane's input to the leftover of the last read plus `data`.
+
+    Returns the end offset, or 0 if the input is only a transaction that is still incomplete.
     """
     cdef object partial = <object> read(connection, at.connection_partial)
     cdef size_t held, end
@@ -111,7 +111,7 @@ cdef size_t _join_partial(Plane plane, object connection, char* data, size_t siz
     plane._input = plane._buffer
     if data != plane._buffer + held:
         memcpy(plane._buffer + held, data, size)
-    if type(partial) is bytearray:  # copied when there is an end to it
+    if type(partial) is bytearray:  # a long transaction: copied only once its end may have arrived
         partial += PyBytes_FromStringAndSize(plane._buffer + held, size)
         if end <= TRANSACTION_BYTES_MAX and not may_end(PyByteArray_AS_STRING(partial), held - EXEC_BYTES, end):
             return 0
@@ -123,7 +123,7 @@ cdef size_t _join_partial(Plane plane, object connection, char* data, size_t siz
 
 
 cdef int _serve_all(Plane plane, object connection, object session, size_t end) except -1:
-    """Serves the requests of the input, which ends at `end`."""
+    """Serves the requests in the input, up to offset `end`."""
     cdef size_t place = 0, near = 0
     cdef int found = REQUEST, requests = 0
     bind(plane, session)
@@ -131,7 +131,7 @@ cdef int _serve_all(Plane plane, object connection, object session, size_t end) 
         if place >= near and end - place >= PIPELINE_BYTES and not plane.is_guarded:
             near = approach_requests(plane, place, end)
         if plane.for_python is not None and place > PARTIAL_BYTES_MAX + READ_BYTES:
-            found = LATER  # a long transaction that is Python's
+            found = LATER  # a long transaction that Python runs
             break
         plane._start = place
         plane.missing = 0
@@ -164,13 +164,13 @@ cdef int _serve_all(Plane plane, object connection, object session, size_t end) 
 
 
 cdef bint _receive_more(Plane plane, object connection, size_t* end) except -1:
-    """Receives what the socket has already of a long word in which the input ends, and of what is behind it."""
+    """The input ends inside a long argument: reads whatever else the socket already has."""
     cdef ssize_t got
     if plane._input != plane._buffer or end[0] > TRANSACTION_BYTES_MAX or read(connection, at.connection_ssl) != Py_None:
         return False
     got = receive_once(connection, plane._buffer + end[0])
     if got <= 0:
-        return False  # why is found when the socket is read again
+        return False  # the next read finds the cause
     plane._stats.received(got)
     plane.received += got
     end[0] += got
@@ -178,7 +178,7 @@ cdef bint _receive_more(Plane plane, object connection, size_t* end) except -1:
 
 
 cdef int _keep_rest(Plane plane, object connection, bytes rest, int found) except -1:
-    """Keeps what was left of the input for the next time."""
+    """Keeps the unprocessed input for the next read."""
     cdef size_t most = max(<size_t> PARTIAL_BYTES_MAX, min(COPIES_MAX * plane.received, <size_t> WORD_BYTES_MAX))
     if found == LATER or (found in (UNFINISHED, TRANSACTION) and <size_t> len(rest) <= most):
         write(connection, at.connection_partial, rest)
@@ -191,8 +191,9 @@ cdef int _keep_rest(Plane plane, object connection, bytes rest, int found) excep
 
 
 cdef int _serve_one(Plane plane, object connection, object session, size_t* place, size_t end) except -1:
-    """Serves the request at hand, behind which `place` is, or keeps it for Python. Returns REQUEST to go on, TRANSACTION, STOPPED,
-    or ODD.
+    """Serves the current request, which ends at `place`, or queues it for Python.
+
+    Returns REQUEST to continue, or TRANSACTION, STOPPED or ODD.
     """
     cdef Native native = None
     cdef int found = PASS
@@ -223,12 +224,12 @@ cdef int _serve_one(Plane plane, object connection, object session, size_t* plac
 
 
 cdef inline bint _is_stranger(Plane plane, object session) noexcept:
-    """Whether the client has yet to log in. All else that it sends is for Python's reader, which has tighter bounds for it."""
+    """Whether the client is unauthenticated. Except for logins, Python's stricter parser reads its input."""
     return plane.is_guarded and not is_true(session, at.session_authenticated)
 
 
 cdef Native _find_login(Plane plane, size_t end):
-    """The command of the request at hand if that logs in, and may run here."""
+    """The current request's command if it is a login that may run here, else None."""
     cdef Native native = find(plane)
     if native is None or plane.for_python is not None or not takes(native, plane.count) or not native.command.flags & _NO_AUTH:
         return None
@@ -236,7 +237,7 @@ cdef Native _find_login(Plane plane, size_t end):
 
 
 cdef inline Native _find_allowed(Plane plane):
-    """The command of the request at hand, None when it may not run here, or not without a closer look."""
+    """The current request's command; None if it may not run here or needs Python's ACL check."""
     cdef Native native = find(plane)
     if native is not None and plane.rights is not None and not may(plane, native):
         return None
@@ -244,7 +245,7 @@ cdef inline Native _find_allowed(Plane plane):
 
 
 cdef int _run_here(Plane plane, object connection, object session, Native native, size_t place, size_t end) except -2:
-    """Runs the request at hand; PASS when that is Python's all the same."""
+    """Runs the current request; PASS if Python must run it after all."""
     cdef size_t out_before
     if plane.for_python is not None:
         if not _run_python_first(plane, connection, session, end):
@@ -273,21 +274,21 @@ cdef int _run_here(Plane plane, object connection, object session, Native native
 
 
 cdef int _begin_here(Plane plane, object connection, object session, size_t* place, size_t end) except -2:
-    """Does what MULTI, the request at hand, is for: runs the transaction if all of it is there. PASS when it is Python's."""
+    """Handles MULTI, and runs the transaction if all of it has arrived. PASS leaves it to Python."""
     cdef size_t start = plane._start
     cdef int ran
     if plane.for_python is not None and not _run_python_first(plane, connection, session, end):
         return STOPPED
     if plane.is_guarded or (plane.rights is not None and not (allows(plane, plane._multi) and allows(plane, plane._exec))):
         return PASS
-    if read(session, at.session_watch) == Py_None:  # else EXEC looks at what it watched
+    if read(session, at.session_watch) == Py_None:  # otherwise EXEC must check the watched keys
         ran = run_transaction(plane, session, place, end)
         if ran > 0:
             plane.done += ran
             return REQUEST
         if ran == 0 and end - start <= TRANSACTION_BYTES_MAX:
             return TRANSACTION
-        parse(plane, &start, end)  # the request at hand is MULTI once more
+        parse(plane, &start, end)  # makes MULTI the current request again
     if not begin_transaction(plane, session):
         return PASS
     plane.done += 1
@@ -296,7 +297,7 @@ cdef int _begin_here(Plane plane, object connection, object session, size_t* pla
 
 
 cdef int _count_runs(Plane plane, object session) except -1:
-    """Counts what has run here."""
+    """Adds the requests that ran here to the statistics."""
     if plane.done:
         end_run(plane, session)
         count_done(plane, session, plane.done)
@@ -305,7 +306,7 @@ cdef int _count_runs(Plane plane, object session) except -1:
 
 
 cdef bint _run_python_first(Plane plane, object connection, object session, size_t end) except -1:
-    """Has Python run what was kept for it, before the request at hand; False when that must wait, or will never run."""
+    """Runs the requests queued for Python first; False if the current request must wait or will never run."""
     if _run_in_python(plane, connection):
         bind(plane, session)
         return True
@@ -314,7 +315,7 @@ cdef bint _run_python_first(Plane plane, object connection, object session, size
 
 
 cdef bint _run_in_python(Plane plane, object connection) except -1:
-    """Has Python run what was kept for it; False when what follows must wait, or will never run."""
+    """Runs the requests queued for Python; False if the following ones must wait or will never run."""
     cdef list requests = plane.for_python
     plane.for_python = None
     plane.is_unsettled = True

@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""What a client sends first: HELLO, AUTH, SELECT, and what it says of itself.
+"""Connection setup commands: HELLO, AUTH, SELECT, and those with which a client describes itself.
 
-They concern the client's session alone, so they run here without the steps that other commands in Python need: gates, which
-have nothing to say of these, changes, and the settling of the turn. `run` calls the handler that `node.commands` has. The shortest
-are written here too, for what is right; what is wrong with a request is that handler's to say.
+They affect only the client's session, so they skip the steps that other Python commands need: the gates
+(none applies), change handling, and settling the turn. `run` calls the handler in `node.commands`. The
+shortest commands are also implemented here, for valid requests; the Python handler reports all errors.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
@@ -23,7 +23,7 @@ from node.engine.numbers cimport parse_integer
 from node.base.errors import CommandError
 from node.resp.encode import error
 
-cdef Py_ssize_t _id, _name, _lib_name, _lib_version  # of a session
+cdef Py_ssize_t _id, _name, _lib_name, _lib_version  # attribute offsets in a session
 
 
 cdef int run(Plane plane) except -2:
@@ -31,7 +31,7 @@ cdef int run(Plane plane) except -2:
     cdef object command = plane._running.command
     cdef object reply
     if plane.is_subscribed:
-        return PASS  # what is allowed then depends on the protocol, which HELLO changes
+        return PASS  # what a subscriber may run depends on the protocol, which HELLO changes
     begin_in_python(plane, session)
     try:
         reply = command.run(session.call, words_of(plane))
@@ -45,7 +45,7 @@ cdef int run(Plane plane) except -2:
 
 
 cdef int begin_in_python(Plane plane, object session) except -1:
-    """Python code is to look at what the requests before have done."""
+    """Flushes pending propagation and counts, so that Python sees the effects of earlier requests."""
     propagate_input(plane)
     if plane.done:
         count_done(plane, session, plane.done)
@@ -62,7 +62,7 @@ cdef int select(Plane plane) except -2:
     if index != plane.db.index:
         if plane.db.is_clustered or not 0 <= index < len(call.databases):
             return run(plane)
-        propagate_input(plane)  # what was changed in the database that was selected
+        propagate_input(plane)  # pending writes belong to the previous database
         write(call, at.call_db, call.databases[index])
         bind(plane, <object> plane.session)
     return plane.reply(b"+OK\r\n", 5)
@@ -87,7 +87,7 @@ cdef int set_info(Plane plane) except -2:
 
 
 cdef int _set_text(Plane plane, Py_ssize_t place, int word) except -2:
-    """Notes what a client says of itself, which is printable and has no spaces."""
+    """Stores argument `word` in a session attribute, if it is printable and has no spaces."""
     cdef size_t number
     if plane.is_subscribed:
         return run(plane)

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands of one key by their slots, for atomic slot migration: the source picks them out, and the target runs them.
+"""Single-key commands in atomic slot migration: the source filters them by slot, and the target runs them.
 
-Whatever is not ordinary is left to `node.slot_migration`.
+All other cases are left to `node.slot_migration`.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -25,10 +25,10 @@ cdef list _words(const char* text, size_t here, size_t end):
 
 
 def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not None):
-    """Splits whole commands in a row, in their order.
+    """Splits a sequence of complete commands by the taker (recipient) of their slot, keeping their order.
 
-    Those whose names are in `of_one_key` come as (taker of their slot, encoded), neighbours together, and not at all where the slot
-    has no taker. Each other one comes as (None, arguments).
+    Commands named in `of_one_key` are returned as (taker, encoded), with consecutive ones merged, and dropped
+    if their slot has no taker. Every other command is returned as (None, arguments).
     """
     cdef const char* text = PyBytes_AS_STRING(encoded)
     cdef size_t here = 0, end = PyBytes_GET_SIZE(encoded), start, run_start = 0
@@ -58,7 +58,7 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
 
 
 def encoded_bytes(list requests not None):
-    """How many they took on the wire."""
+    """The size of the requests on the wire."""
     cdef size_t total = 0
     cdef list argv
     cdef bytes word
@@ -78,8 +78,10 @@ cdef inline size_t _head_bytes(size_t number) noexcept:
 
 
 def run_ordinary(list requests not None, dict of_one_key not None, bytearray served not None, call, propagate):
-    """Runs requests in the database of `call`, up to the first that is not for the engine, of a slot that is not `served`, or
-    refused: that one has changed nothing. Returns how many have run.
+    """Runs requests in the database of `call`; returns how many ran.
+
+    Stops at the first request that is not an engine command, is for a slot that is not `served`, or fails.
+    That request changes nothing.
     """
     cdef Request request
     cdef list argv

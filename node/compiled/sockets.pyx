@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The reactor's side: sockets that are ready are served, and what has gathered for others is sent."""
+"""The reactor's compiled part: serves ready sockets and sends pending output."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.dict cimport PyDict_GetItem
@@ -16,7 +16,7 @@ from node.compiled.serving cimport receive, serve_input
 from node.compiled.threaded cimport answer, take_back
 
 cdef enum:
-    LOAD_TURNS_BITS = 5  # the load is a mean of about so many turns
+    LOAD_TURNS_BITS = 5  # the load is a moving average over about 2 ** 5 turns
 
 
 cdef class Sockets:
@@ -26,7 +26,7 @@ cdef class Sockets:
         self.plane = plane
 
     def serve(self, list events, dict sources, serve_other, double end_s):
-        """Serves sockets that are ready: (descriptor, mask) each. Returns the events that there was no time for."""
+        """Serves ready sockets, given as (descriptor, mask). Returns the events there was no time for."""
         cdef Plane plane = self.plane
         cdef int64_t end_ns = <int64_t> (min(end_s, 1e9) * 1e9)
         cdef Py_ssize_t done
@@ -36,7 +36,7 @@ cdef class Sockets:
         for done in range(len(events)):
             event = events[done]
             if plane._io is not None and plane._io.holds((<tuple> event)[0]):
-                continue  # given to a thread since the event was read
+                continue  # handed to a thread after the event was read
             if serve_source(plane, sources, (<tuple> event)[0], (<tuple> event)[1], serve_other):
                 late.append(event)
             if now_ns() > end_ns:
@@ -48,24 +48,24 @@ cdef class Sockets:
         return late
 
     def serve_handed_in(self, dict sources):
-        """Serves what threads have received, while a command runs for long."""
+        """Serves input from the I/O threads during a long-running command."""
         _serve_handed_in(self.plane, sources, 1 << 62, [])
 
     def flush(self, list connections):
-        """Sends what has gathered for connections."""
+        """Sends the pending output of these connections."""
         flush(self.plane, connections)
 
     def count_turn(self, double began_s):
-        """A turn of the reactor is over, which began then."""
+        """Counts a finished reactor turn that started at `began_s`."""
         self.plane._stats.turn_ended(now_ns() - <int64_t> (began_s * 1e9))
 
     def answer(self):
-        """Has threads receive and send."""
+        """Gives the I/O threads their receive and send orders."""
         answer(self.plane)
 
 
 cdef int serve_source(Plane plane, dict sources, object fd, int mask, serve_other) except -1:
-    """Serves a socket that is ready; 1 when requests of it are left for the next turn."""
+    """Serves a ready socket; 1 if some of its requests are left for the next turn."""
     cdef PyObject* found = PyDict_GetItem(sources, fd)
     cdef bint was_unsettled = plane.is_unsettled
     cdef object connection
@@ -78,12 +78,12 @@ cdef int serve_source(Plane plane, dict sources, object fd, int mask, serve_othe
     if mask != READING:
         serve_other(fd, connection, mask)
     elif connection.readable() is True:
-        plane.is_unsettled = was_unsettled  # nothing else is due
+        plane.is_unsettled = was_unsettled  # no other work is pending
     return 0
 
 
 cdef int _serve_handed_in(Plane plane, dict sources, int64_t end_ns, list late) except -1:
-    """Returns of how many connections. `late` gets the events of those of whom requests are left."""
+    """Returns how many connections were ready; `late` gets events with requests left over."""
     cdef Note* note
     cdef bint is_within = plane._busy
     cdef int fd, ready = 0

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a primary sends: the same commands, for which nobody waits."""
+"""Runs the replication stream from a primary: the same commands, but without replies."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
@@ -16,7 +16,7 @@ from node.compiled.request cimport PASS
 from node.compiled.running cimport end_run, run_command
 
 cdef enum:
-    BATCH = 16  # requests that run between two looks at the clock
+    BATCH = 16  # requests between two clock reads
 
 cdef bytes _every_slot = b"\1" * 16384
 
@@ -30,16 +30,16 @@ def for_stream(Plane plane not None):
     other.obeys = True
     other.follow_tracking(plane._invalidation, plane._noticed)
     other._declared = plane._declared
-    free(other._buffer)  # it receives nothing, and what it took would count as data
+    free(other._buffer)  # this plane reads no socket, and the buffer would count as used memory
     other._buffer = NULL
     return other
 
 
 def obey(Plane plane not None, session not None, bytes data not None, double end_s):
-    """Runs the requests that `data` begins with, up to the first that is Python's, or for which there is no time. Returns
-    how many bytes they take, and whether the beginning of a request is all that is left.
+    """Runs requests from the start of `data`, until one needs Python or time runs out.
 
-    They are the primary's: it has asked whether they may run, and nobody waits for replies.
+    Returns the bytes consumed, and whether only an incomplete request remains. The primary has already
+    checked that the requests may run, and expects no replies.
     """
     cdef int64_t end_ns = <int64_t> (end_s * 1e9)
     cdef int done = 0
@@ -56,7 +56,7 @@ def obey(Plane plane not None, session not None, bytes data not None, double end
         found = parse(plane, &place, end)
         if found != REQUEST:
             break
-        plane._start = start  # always of a whole request: `end_run` may read it again
+        plane._start = start  # always points at a complete request: `end_run` may parse it again
         native = find(plane) if plane.count else None
         if native is None or native.whole == NULL:
             break

@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A table of records for Python code, which reads and writes it like a dict from byte strings to values.
+"""A table of records that Python code uses like a dict from byte strings to values.
 
-Strings, floats, True, and integers that fit into 64 bits are in the record; a long string and any other value is a Python object
-that the record refers to. The cyclic garbage collector does not see these references: a value must not lead back to
-its table.
+Strings, floats, True and 64-bit integers are stored inline; a long string or any other value is a Python
+object that the record references. The cyclic garbage collector does not see these references, so a value must
+not refer back to its table.
 
-Collections of the engine are shown as objects of their own (node.engine.values).
+The engine's collections appear as wrapper objects (node.engine.values).
 """
 
 import sys
@@ -33,7 +33,7 @@ BUCKET_KEYS = 1024
 
 
 cdef inline object _own_value(const char* record):
-    """The value of a record that is on its way out, or is only shown."""
+    """The value of a record that is being removed or only read."""
     if type_of(record) != NULL:
         return held(record)
     return value_object(record)
@@ -47,7 +47,7 @@ cdef bint _free_large(void* table, size_t* at) noexcept nogil:
 
 
 cdef class Table:
-    """Byte strings to values that are never None."""
+    """Maps byte strings to values, which are never None."""
 
     def __cinit__(self, items=None):
         open_table(&self.data)
@@ -69,7 +69,7 @@ cdef class Table:
     cdef int store(
         self, const char* key, size_t key_size, uint64_t hashed, int kind, const char* value, size_t value_size
     ) except -1:
-        """Gives a key a value, and no deadline; 1 when the key is new. See `new_record` for `value`."""
+        """Sets a key's value, without a deadline; 1 if the key is new. See `new_record` for `value`."""
         cdef uint64_t* entry = find(&self.data, key, key_size, hashed)
         if entry != NULL:
             kind |= record_at(entry)[0] & NOTED
@@ -92,7 +92,7 @@ cdef class Table:
         return default if entry == NULL else _own_value(record_at(entry))
 
     def read(self, bytes key not None):
-        """The value of a key, to be read alone: that of a small collection is a copy, as in `items`. Raises KeyError."""
+        """A key's value, for reading only: a small collection is copied, as in `items`. Raises KeyError."""
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if entry == NULL:
             raise KeyError(key)
@@ -138,7 +138,7 @@ cdef class Table:
         raise TypeError(f"{type(value).__name__} is not a value")
 
     def put_new(self, bytes key not None, value not None):
-        """Puts in a key that is not there; returns the value it has when it is."""
+        """Inserts the key if it is missing; otherwise returns its current value."""
         old = self.get(key)
         if old is None:
             self.put(key, value)
@@ -168,7 +168,7 @@ cdef class Table:
             raise KeyError(key)
 
     def __iter__(self):
-        """The keys; the table must not change meanwhile. Raises RuntimeError, as a dict does, when it has grown."""
+        """The keys. The table must not change meanwhile: like a dict, raises RuntimeError if resized."""
         cdef Py_ssize_t index = 0, count = self.data.count
         while index < <Py_ssize_t> 1 << self.data.depth:
             if index >> self.data.directory[index].depth == 0:
@@ -179,7 +179,7 @@ cdef class Table:
     keys = __iter__
 
     def items(self):
-        """Keys and values, to be read alone: those of small collections are copies."""
+        """Keys and values, for reading only: small collections are copied."""
         for bucket in self.buckets():
             yield from bucket.items()
 
@@ -210,12 +210,12 @@ cdef class Table:
         return found
 
     def bucket(self, position):
-        """All keys whose hash has the low bits of `position`, and how many bits those are."""
+        """The keys whose hash shares the low bits of `position`, and the number of those bits."""
         cdef size_t index = position & ((1 << self.data.depth) - 1)
         return self._keys_in(index), self.data.directory[index].depth
 
     def buckets(self):
-        """The items of each bucket; as `__iter__`."""
+        """The items of each bucket, with the same restrictions as `__iter__`."""
         cdef Py_ssize_t index = 0, count = self.data.count
         while index < <Py_ssize_t> 1 << self.data.depth:
             if index >> self.data.directory[index].depth == 0:
@@ -229,14 +229,14 @@ cdef class Table:
         return 0
 
     def copy(self):
-        """A table of its own with the same items."""
+        """A new table with the same items."""
         cdef Table other = Table()
         for key, value in self.items():
             other.put(key, value)
         return other
 
     def set_deadline(self, bytes key not None, deadline_ms):
-        """Notes when a key expires, Unix milliseconds, None for never; nothing happens when the key is not there."""
+        """Sets a key's expiry in Unix milliseconds, None for never. Does nothing if the key is missing."""
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
@@ -244,29 +244,29 @@ cdef class Table:
             put_back(entry, record)
 
     def note_of(self, bytes key not None):
-        """What is noted of the use of a key, 0 for nothing."""
+        """A key's LRU/LFU data, 0 if it has none."""
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         return 0 if entry == NULL else note_of(record_at(entry))
 
     def set_note(self, bytes key not None, uint32_t note):
-        """Notes the use of a key; nothing happens when it is not there."""
+        """Sets a key's LRU/LFU data. Does nothing if the key is missing."""
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
             self._note_at(entry, note)
 
     cdef int _note_at(self, uint64_t* entry, uint32_t note) except -1:
-        """The same of a key whose entry was found."""
+        """Like `set_note`, for an entry that was already looked up."""
         note_at(entry, note)
         return 0
 
     # Random keys
 
     cdef char* _random(self, object rng) except NULL:
-        """A record, each with the same chance. There must be one.
+        """A uniformly random record. The table must not be empty.
 
-        Drawn are an entry of the directory and a place, each place of the largest bucket with the same chance. It
-        counts when a record is there and the entry is the first of those that lead to its bucket.
+        Draws a directory entry and a position up to the largest bucket's capacity. The draw is accepted if a
+        record is at that position and the entry is the first one that points to its bucket.
         """
         cdef size_t size = <size_t> 1 << self.data.depth, index, place
         cdef double drawn
@@ -280,12 +280,12 @@ cdef class Table:
                 return record_at(&bucket.entries[place])
 
     def random_key(self, rng):
-        """A key, each with the same chance. There must be one."""
+        """A uniformly random key. The table must not be empty."""
         cdef char* record = self._random(rng)
         return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
 
     def pop_random(self, rng):
-        """Removes such a key and returns it."""
+        """Removes a random key and returns it."""
         key = self.random_key(rng)
         self.pop(key)
         return key
@@ -293,7 +293,7 @@ cdef class Table:
     # As a whole
 
     def absorb(self, Table other not None):
-        """Moves all records of another table, whose keys are not here, in here."""
+        """Moves all records of `other` into this table. The tables must have no key in common."""
         absorb(&self.data, &other.data)
 
     def table_bytes(self):
@@ -301,19 +301,19 @@ cdef class Table:
         return sys.getsizeof(self) + table_bytes(&self.data)
 
     def record_bytes(self, bytes key not None):
-        """Memory of a key's record, 0 when there is none; what an object takes that it refers to is not counted."""
+        """Memory of a key's record, excluding any object it references; 0 if the key is missing."""
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         return 0 if entry == NULL else record_bytes(record_at(entry))
 
     def value_bytes(self, bytes key not None, size_t samples):
-        """Memory of a key's value beside its record; of elements so many are measured, 0: all."""
+        """Memory of a key's value outside its record, measured on `samples` elements (0: all)."""
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if entry == NULL or not is_big(record_at(entry)):
             return 0
         return big_value(record_at(entry)).type.bytes(big_value(record_at(entry)), samples)
 
     def check(self):
-        """Asserts that every key is where its hash says, is found, that the counts are right, and small collections whole."""
+        """Asserts that each key is where its hash says and is found, and checks counts and collections."""
         cdef size_t index, at, keys, total = 0
         cdef Bucket* bucket
         cdef char* record

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""What a node tells of itself: INFO and what else scrapers and tools ask for all the time.
+"""Introspection commands: INFO and the others that scrapers and tools poll constantly.
 
-The handlers are those of `node.commands`. They look and change nothing, so they run without the steps that other commands in
-Python need, as those of sessions.pyx do.
+The handlers are those of `node.commands`. They only read, so like those in sessions.pyx they skip the steps
+that other Python commands need.
 """
 
 from node.compiled.accepting cimport Entrance
@@ -23,7 +23,7 @@ _NAMES = (
 
 
 cdef int info(Plane plane) except -2:
-    """INFO, without a handler of Python: only what it tells is asked there."""
+    """INFO without a Python handler: Python only provides the values."""
     cdef int word
     cdef tuple wanted
     cdef object sections
@@ -32,7 +32,7 @@ cdef int info(Plane plane) except -2:
         return PASS
     for word in range(1, plane.count):
         if plane.is_word(word, b"keysizes"):
-            return PASS  # the client waits until they are counted
+            return PASS  # the client blocks until the keys are counted
     begin_in_python(plane, <object> plane.session)
     wanted = tuple(words_of(plane)[1:]) if plane.count > 1 else ()
     sections = (<dict> plane.info.choices).get(wanted)

@@ -11,7 +11,7 @@ from node.compiled.plane cimport Plane
 
 
 cdef int answer(Plane plane) except -1:
-    """Has threads receive what comes next from those who were served, and gives them all that they are to do."""
+    """Lets the threads read again from the connections just served, and dispatches all pending orders."""
     cdef object connection
     cdef int fd
     for connection in plane._from_threads:
@@ -26,7 +26,7 @@ cdef int answer(Plane plane) except -1:
 
 
 cdef bint _is_ordinary(object connection) noexcept:
-    """Whether a thread may serve it: it sends requests and reads the replies, and nothing else is going on."""
+    """Whether a thread may serve the connection: the client only sends requests and reads replies."""
     cdef object session = <object> read(connection, at.connection_session)
     return (
         is_steady(connection)
@@ -38,12 +38,12 @@ cdef bint _is_ordinary(object connection) noexcept:
 
 
 cdef bint send_by_thread(Plane plane, object connection, int fd, list out) except -1:
-    """Has a thread send the output of a connection; False when the reactor is to do it."""
+    """Hands a connection's output to a thread; False if the reactor must send it."""
     cdef bint is_held = plane._io.holds(fd)
     cdef object data
     cdef SslHandle tls = <object> read(connection, at.connection_ssl)
     if is_held:
-        # Who has not handed anything in may have received something that is on its way here.
+        # If nothing was handed in, the thread may still hold input.
         if plane._io.has_handed_in(fd):
             if not plane._io.is_active or not _is_ordinary(connection):
                 take_back(plane, connection, fd)
@@ -67,7 +67,7 @@ cdef bint send_by_thread(Plane plane, object connection, int fd, list out) excep
 
 
 cdef int take_back(Plane plane, object connection, int fd) except -1:
-    """From here on the reactor serves this connection."""
+    """Moves a connection from its thread back to the reactor."""
     unsent, begun = plane._io.leave(fd, <object> read(connection, at.connection_mask), plane.now_ms)
     if unsent:
         connection.keep_unsent(unsent, 0, begun)

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Timers by the time at which they are due: the compiled part of `node.base.timers`.
+"""Timers ordered by due time: the compiled part of `node.base.timers`.
 
-A worker that waits for a job begins a timer with each request and cancels it with each reply. So a timer knows its place in
-the heap, and leaves it at once.
+A worker that waits for jobs starts a timer with each request and cancels it with each reply. So a timer knows
+its index in the heap, and cancelling removes it at once.
 """
 
 cimport cython
@@ -20,15 +20,17 @@ cdef class Timer:
     """One scheduled callback; `cancel()` forgets it."""
 
     cpdef cancel(self):
-        """Has no effect on one that was called or cancelled before."""
+        """Does nothing if the timer has already fired or been cancelled."""
         if self.callback is not None:
             self._timetable._remove(self)
 
 
 @cython.auto_pickle(False)
 cdef class Timetable:
-    """A heap of timers by Unix time in milliseconds; those of the same time in the order in which they came. Somebody sleeps until
-    `wakes_ms`, which may be too early since a timer was cancelled, but never too late: `wake` is called before.
+    """A heap of timers by Unix time in milliseconds; equal times keep their order of creation.
+
+    The timer task sleeps until `wakes_ms`. That may be too early after a timer was cancelled, but never too
+    late: an earlier timer calls `wake`.
     """
 
     def __init__(self):
@@ -39,7 +41,7 @@ cdef class Timetable:
         return PyList_GET_SIZE(self._heap)
 
     cpdef Timer at(self, int64_t at_ms, callback):
-        """Calls `callback` at `at_ms`, at the earliest with the task's next turn."""
+        """Calls `callback` at `at_ms`, but not before the task's next turn."""
         cdef Timer timer = Timer()
         timer.at_ms, timer.callback, timer._timetable = at_ms, callback, self
         self._last += 1
@@ -52,20 +54,20 @@ cdef class Timetable:
         return timer
 
     def wake(self):
-        """Whoever sleeps is to look again."""
+        """Hook for waking the sleeping task."""
 
     def will_wake(self, int64_t now_ms):
-        """Returns until when to sleep, infinity without a timer.
+        """The time to sleep until; infinity without a timer.
 
-        Once that is a time to come it stays, though the timer was cancelled: else each worker that begins to wait where no other
-        does would wake who sleeps.
+        A future wake-up time is kept even if its timer was cancelled. Otherwise a worker would wake the task
+        each time it blocks while no other is blocked.
         """
         if self.wakes_ms <= now_ms or self.wakes_ms == INFINITY:
             self.wakes_ms = <double> (<Timer> self._heap[0]).at_ms if self._heap else <double> INFINITY
         return self.wakes_ms
 
     def take_due(self, int64_t now_ms):
-        """Takes the first timer, if it is due: its callback, else None."""
+        """Removes the first timer and returns its callback if it is due, else None."""
         cdef Timer timer
         if not self._heap:
             return None

@@ -1,4 +1,4 @@
-"""The keys that clients hold: see tracked_keys.pyx."""
+"""The keys that tracking clients have cached: see tracked_keys.pyx."""
 
 from libc.stdint cimport uint64_t
 

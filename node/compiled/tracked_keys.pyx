@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The keys that clients hold, each with the numbers of those clients.
+"""The keys that tracking clients have cached, each with the ids of those clients.
 
-A key is a record, and the clients' numbers are its value: in order, so that one of very many is found by halving, and with zeros
-behind them, so that they are seldom copied.
+A key is a record whose value is the array of client ids. The array is sorted for binary search, and padded
+with zeros so that it is seldom reallocated.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -25,7 +25,7 @@ cdef inline uint64_t _id_at(const char* ids, size_t place) noexcept nogil:
 
 
 cdef size_t _place_for(const char* ids, size_t count, uint64_t id) noexcept nogil:
-    """Where a client's number is, or belongs, among `count` places."""
+    """The index at which `id` is, or would be inserted, in an array of `count` entries."""
     cdef size_t first = 0, middle
     cdef uint64_t found
     while first < count:
@@ -49,11 +49,11 @@ cdef class TrackedKeys:
         return self._table.count
 
     cdef bint has(self, const char* key, size_t size) noexcept nogil:
-        """Whether any client holds a key."""
+        """Whether any client has cached the key."""
         return self._table.count != 0 and find(&self._table, key, size, hash_of(key, size)) != NULL
 
     cdef void hold(self, const char* key, size_t size, uint64_t id) noexcept nogil:
-        """The client of that number, which is above 0, holds a key."""
+        """Records that client `id`, which must be above 0, has cached the key."""
         cdef uint64_t hashed = hash_of(key, size)
         cdef uint64_t* entry = find(&self._table, key, size, hashed)
         cdef char* record
@@ -81,7 +81,7 @@ cdef class TrackedKeys:
         self.item_count += 1
 
     cdef list take(self, const char* key, size_t size):
-        """Forgets a key; who held it."""
+        """Removes a key; returns the ids of the clients that cached it."""
         cdef char* record = take_record(&self._table, key, size, hash_of(key, size))
         cdef list holders = []
         cdef size_t place
@@ -112,13 +112,13 @@ cdef class TrackedKeys:
         return names
 
     def random(self, rng):
-        """Some key, each with the same chance. There must be one."""
+        """A uniformly random key. The table must not be empty."""
         cdef uint64_t state = rng.getrandbits(64)
         cdef char* record = random_record(&self._table, &state)
         return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
 
     def clear(self):
-        """Forgets all."""
+        """Removes all keys."""
         close_table(&self._table)
         open_table(&self._table)
         self.item_count = 0

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""CLIENT TRACKING: who reads a key is remembered, and hears of its changes."""
+"""CLIENT TRACKING: remembers which clients read a key, and notifies them when it changes."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 
@@ -8,7 +8,7 @@ from node.engine.request cimport Change
 
 
 cdef int remember_reader(Plane plane) except -1:
-    """Remembers a client that tracks with the keys of the request at hand."""
+    """Records that the tracking client has read the current request's keys."""
     cdef int at, word
     for at in range(plane.key_count):
         word = plane.key_words[at]
@@ -24,7 +24,7 @@ cdef int remember_reader(Plane plane) except -1:
 
 
 cdef int invalidate(Plane plane, object session) except -1:
-    """Tells clients that track of the changes that the request at hand made."""
+    """Notifies tracking clients of the current request's changes."""
     cdef Change* change
     cdef object current
     cdef int at
@@ -40,7 +40,7 @@ cdef int invalidate(Plane plane, object session) except -1:
 
 
 cdef int reply_held(Plane plane) except -1:
-    """Sends the client behind its reply what it was to hear meanwhile."""
+    """Appends to the client's reply the pushes that were held back while its command ran."""
     cdef list held = plane._pushes.held
     if held:
         for message in held:

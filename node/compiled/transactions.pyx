@@ -1,12 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Transactions of compiled commands for keys served here.
 
-One that arrives whole, as clients send a pipeline, runs as one unit without a queue. Where the client waits for replies
-before EXEC, its requests go into the session's `node.session.queue.Queue`, which is that of the dispatcher: Python adds
-the requests that are not ordinary, and can take over at any of them. EXEC runs the queue here if all in it is ordinary
-still. A request whose handler passes is run by Python, within the unit, and so are most of those without keys.
+A transaction that arrives complete, as in a pipeline, runs as one unit without a queue. If the client waits
+for replies before EXEC, its requests go into the session's `node.session.queue.Queue`. The dispatcher uses
+the same queue, so Python can add unusual requests and take over at any point. EXEC runs the queue here if all
+its requests are still ordinary. Within the unit, Python runs requests whose handler returns PASS, and most
+requests without keys.
 
-All other transactions are Python's, and those longer than a megabyte.
+Python runs all other transactions, including those longer than a megabyte.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -27,9 +28,9 @@ from node.compiled.tracking cimport reply_held
 
 
 cdef enum:
-    OTHER = -1  # than this module's
-    WAIT = 0  # for the rest, which is on its way: the input ends in the midst of a request
-    QUEUE_BYTES = 65536  # of requests that are queued here; the limits of longer ones are Python's
+    OTHER = -1  # not a transaction for this module
+    WAIT = 0  # the input ends in the middle of a request, so more is coming
+    QUEUE_BYTES = 65536  # most bytes queued here; Python enforces the limits on longer queues
 
 
 cdef struct Places:
@@ -39,11 +40,11 @@ cdef Places at
 
 
 cdef bint _is_ordinary(Plane plane, Native native) except -1:
-    """Whether the request at hand, of this command, may run here in a transaction."""
+    """Whether the current request, for command `native`, may run here in a transaction."""
     return (
         native is not None
         and native.run != watch
-        and not native.is_of_session  # SELECT and AUTH change what the others run with
+        and not native.is_of_session  # SELECT and AUTH change the context of later requests
         and (native.whole != NULL or native.fits_units or plane.rights is None and not native.command.has_keys)
         and takes(native, plane.count)
         and place_keys(plane, native)
@@ -52,7 +53,7 @@ cdef bint _is_ordinary(Plane plane, Native native) except -1:
 
 
 cdef bint _is_elsewhere(Plane plane, Native native, int* slot) noexcept:
-    """Whether the keys of the request at hand do not share the `slot` of those before, as they must in a cluster."""
+    """Whether the current request's keys are outside `slot` of the earlier ones, which a cluster forbids."""
     if not plane.key_count and not plane.placed_word:
         return False
     if slot[0] >= 0 and plane._by_slot and plane.key_slots[1] != slot[0]:
@@ -62,7 +63,7 @@ cdef bint _is_elsewhere(Plane plane, Native native, int* slot) noexcept:
 
 
 cdef int _scan(Plane plane, size_t place, size_t end, int* count) except -2:
-    """How the input goes on behind MULTI: REQUEST when all up to EXEC, `count` commands, may run here."""
+    """Scans the input after MULTI; REQUEST if all `count` commands up to EXEC may run here."""
     cdef int found, slot = -1
     cdef Native native
     count[0] = 0
@@ -76,11 +77,11 @@ cdef int _scan(Plane plane, size_t place, size_t end, int* count) except -2:
         if not _is_ordinary(plane, native) or _is_elsewhere(plane, native, &slot):
             return OTHER
         count[0] += 1
-    return OTHER  # who has sent so much, and nothing of another request, waits for replies
+    return OTHER  # the input ends between requests, so the client is waiting for replies
 
 
 cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int count) except -1:
-    """Runs so many requests of the input as one unit, and replies as EXEC does."""
+    """Runs the next `count` requests of the input as one unit, and writes EXEC's reply."""
     cdef int64_t since_ns = now_ns()
     cdef size_t start, out_before
     cdef object units = None, denied = None
@@ -131,13 +132,13 @@ cdef object _begin_unit(Plane plane, object session, object units):
 
 
 cdef int run_transaction(Plane plane, object session, size_t* place, size_t end) except -2:
-    """Runs the transaction whose MULTI stands before `place`, and moves `place` behind EXEC.
+    """Runs the transaction whose MULTI ends at `place`, and advances `place` past EXEC.
 
-    Returns how many requests that were, WAIT, or OTHER, having done nothing.
+    Returns the number of requests consumed, or WAIT or OTHER without having done anything.
     """
     cdef int _, count, found
     if plane.is_caching:
-        return OTHER  # it ends with EXEC
+        return OTHER  # CLIENT CACHING must end with EXEC
     found = _scan(plane, place[0], end, &count)
     if found != REQUEST:
         return found
@@ -152,18 +153,18 @@ cdef int run_transaction(Plane plane, object session, size_t* place, size_t end)
     return count + 2
 
 
-# Requests that come one after the other
+# Transactions whose requests arrive one at a time
 
 cdef int watch(Plane plane) except -2:
     cdef object session = <object> plane.session
     plane._open_transactions.watch(session, words_of(plane)[1:])
-    bind(plane, session)  # from here on somebody looks at changes
+    bind(plane, session)  # changes now have a watcher
     plane.reply(b"+OK\r\n", 5)
     return 0
 
 
 cdef bint begin_transaction(Plane plane, object session) except -1:
-    """MULTI; False when that is Python's."""
+    """Runs MULTI; False if Python must do it."""
     cdef int64_t since_ns = now_ns()
     if not plane._is_free:
         return False
@@ -176,7 +177,7 @@ cdef bint begin_transaction(Plane plane, object session) except -1:
 
 
 cdef bint take_queued(Plane plane, object session, size_t end) except -1:
-    """Does what the request at hand, which ends at `end`, is for in an open transaction; False when that is Python's."""
+    """Handles the current request, which ends at `end`, in an open transaction; False if Python must."""
     cdef Native native
     cdef object queue
     if read(session, at.only_queues) != Py_True:
@@ -187,7 +188,7 @@ cdef bint take_queued(Plane plane, object session, size_t end) except -1:
     if read(session, at.watch) != Py_None and session.watch.touched:
         return False
     if plane.rights is not None and queue.selected is not None:
-        return False  # the user's rights in another database than the session's
+        return False  # the user's rights must be checked for a database other than the session's
     if is_named(plane, b"exec", 4):
         return _execute(plane, session, queue, end)
     native = find(plane)
@@ -208,7 +209,7 @@ cdef bint _execute(Plane plane, object session, object queue, size_t end) except
     if not requests or plane._exec is None or not plane._is_free or plane.is_caching:
         return False
     if not is_a(plane.db, known.database):
-        return False  # somebody is to hear of keys that are not there
+        return False  # key misses must be notified
     if plane.rights is not None and not allows(plane, plane._exec):
         return False
     if read(session, at.watch) != Py_None and plane._open_transactions.is_touched(session):
@@ -220,7 +221,7 @@ cdef bint _execute(Plane plane, object session, object queue, size_t end) except
         if not _may_all_run(plane, PyBytes_GET_SIZE(text)):
             return False
         plane._open_transactions.discard(session)
-        bind(plane, session)  # which may have been the only one to watch
+        bind(plane, session)  # this session may have been the only watcher
         _run_all(plane, session, &place, PyBytes_GET_SIZE(text), len(requests))
     finally:
         plane._input, plane._start = given, start
@@ -229,7 +230,7 @@ cdef bint _execute(Plane plane, object session, object queue, size_t end) except
 
 
 cdef bytes _encoded(Plane plane, list requests):
-    """Queued requests as they came."""
+    """Encodes the queued requests as they were received."""
     cdef size_t before = plane.out_bytes
     cdef bytes word, text
     cdef list argv
@@ -246,7 +247,7 @@ cdef bytes _encoded(Plane plane, list requests):
 
 
 cdef bint _may_all_run(Plane plane, size_t end) except -1:
-    """Whether all requests of the input, which were queued, may run here still."""
+    """Whether all the queued requests, now in the input, may still run here."""
     cdef size_t place = 0
     cdef int slot = -1
     cdef Native native
@@ -260,7 +261,7 @@ cdef bint _may_all_run(Plane plane, size_t end) except -1:
 
 
 def install(Plane plane, units, transactions, type session):
-    """`units` gives the dispatcher, which is made later: see node.session.queue."""
+    """`units` returns the dispatcher, which is created later: see node.session.queue."""
     plane._open_transactions = transactions
     at.only_queues = place_of(session, "only_queues")
     at.queue = place_of(session, "queue")

@@ -1,17 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Turns of the reactor in which Python has nothing to do.
 
-Most turns serve a few sockets, and in Python the steps around that take longer than the commands. So after a turn of
-`node.server.reactor` others follow here, for as long as they leave nothing but replies. As soon as more is due (a command
-that ran in Python, a change that replicas or files are told) the reactor settles it.
+Most turns serve only a few sockets, and in Python the overhead of a turn exceeds the time of its commands. So
+after a turn of `node.server.reactor`, further turns run here as long as they produce nothing but replies. As
+soon as there is more to do (a command ran in Python, a change must be propagated), the reactor settles it.
 
-Nor does trio have to say when the next request is there, which takes longer than to serve it. While none is, this waits for
-the clients' sockets and trio's together. It is trio's turn when one of its tasks has something to do, which is looked at
-whenever no client asks, and at the end of each slice of time.
+Waiting for the next request in trio would also take longer than serving it. So when idle, this module waits
+for the clients' sockets and trio's together. Trio runs when one of its tasks has work, which is checked
+whenever no client is ready, and at the end of each time slice.
 
-What Python does before and after turns though nothing asks for it (`begin`, and the settling that follows) is due 80
-milliseconds after the last time, and in each turn that begins while something waits `before_turn`. It is also due shortly before
-trio's next deadline, which `begin` may put off by doing the work itself.
+Python's routine work around a turn (`begin`, and the settling that follows) runs 80 milliseconds after the
+last time, and in each turn that starts with a callback pending in `before_turn`. It also runs shortly before
+trio's next deadline, which `begin` may postpone by doing the work itself.
 """
 
 cimport cython
@@ -39,7 +39,7 @@ cdef extern from "<poll.h>" nogil:
 
 cdef enum:
     EVENTS_MAX = 1024
-    BEGIN_MS = 80  # less than any node time-out that works: a primary that was stopped for so long must notice
+    BEGIN_MS = 80  # below any workable node timeout: a primary that was stopped for that long must notice
     AHEAD_MS = 24
 
 
@@ -64,25 +64,27 @@ cdef class Turns:
     cdef int _epoll, _others
     cdef int _ready  # sockets in the last turn
     cdef int64_t _slice_ns, _end_ns, _due_ns, _began_ms, _told_ms
-    cdef int64_t _since_ns  # the beginning of the turn
+    cdef int64_t _since_ns  # the start of the turn
     cdef epoll_event[EVENTS_MAX] _events
 
     def __init__(
         self, Sockets sockets not None, int epoll, dict sources, clock, list before_turn not None, begin, serve_other, double slice_s
     ):
-        """`epoll` is the reactor's, whose `sources` are served. `clock` is told the time, and `begin` called, before a turn."""
+        """`epoll` and `sources` are the reactor's. Before a turn, `clock` is updated or `begin` is called."""
         self._plane, self._epoll, self._sources = sockets.plane, epoll, sources
         self._clock, self._before_turn = clock, before_turn
         self._begin, self._serve_other = begin, serve_other
         self._slice_ns = _ns(slice_s)
 
     def begin_slice(self, double end_s):
-        """Trio has had its turn."""
+        """Starts a time slice after trio has run."""
         self._end_ns = _ns(end_s)
 
     def run(self, int others, double idle_s) -> list | None:
-        """Returns None when it is trio's turn. Otherwise the last turn is to be settled, and the events returned were left for
-        the next. Trio has nothing to do for `idle_s`, unless its descriptor, `others`, is readable before.
+        """Runs turns. Returns None when trio must run; otherwise the caller must settle the last turn, and
+        the returned events are left for the next.
+
+        Trio is idle for `idle_s`, unless its descriptor `others` becomes readable first.
         """
         cdef Plane plane = self._plane
         cdef int at
@@ -94,7 +96,7 @@ cdef class Turns:
             return None
         plane.begin_turn()
         while True:
-            # After a turn with one socket the next is seldom ready at once: to look before waiting would be a system call in vain.
+            # After a turn with one socket, another is seldom ready at once: polling would waste a syscall.
             if self._ready == 1 and self._others >= 0 and self._due_ns > self._since_ns and not self._wait():
                 return None
             self._ready = epoll_wait(self._epoll, self._events, EVENTS_MAX, 0)
@@ -108,7 +110,7 @@ cdef class Turns:
                 self._told_ms = now_ms
                 if self._before_turn or self._is_due(now_ms - self._began_ms):
                     self._began_ms = now_ms
-                    plane.is_unsettled = True  # it may change data, or tell clients something
+                    plane.is_unsettled = True  # `begin` may change data or notify clients
                     self._begin()
                 else:
                     self._clock.update()
@@ -131,24 +133,24 @@ cdef class Turns:
                 return None
 
     def settled(self):
-        """The last turn has ended."""
+        """Ends the last turn, once the reactor has settled it."""
         self._end_turn()
 
     cdef bint _is_due(self, int64_t since_ms) noexcept:
-        """Whether `begin` is, which was called so long ago."""
+        """Whether `begin` is due, `since_ms` after its last call."""
         if not 0 <= since_ms < BEGIN_MS:
             return True
         return since_ms >= AHEAD_MS and 0 < self._due_ns - self._since_ns < AHEAD_MS * 1000000
 
     cdef int64_t _end_turn(self) noexcept:
-        """What time it is, at which the next turn begins."""
+        """Counts the turn; returns the current time, at which the next turn starts."""
         cdef int64_t now = now_ns()
         self._plane._stats.turn_ended(now - self._since_ns)
         self._since_ns = now
         return now
 
     cdef bint _may_go_on(self, int64_t now) except -1:
-        """Whether the slice is not over, or trio has nothing to do, so that another begins."""
+        """Whether the slice has time left, or trio is idle so that a new slice starts."""
         cdef pollfd polled
         if now <= self._end_ns:
             return True
@@ -159,7 +161,7 @@ cdef class Turns:
         return True
 
     cdef bint _wait(self) except -1:
-        """Waits until a client's socket is ready, and begins another slice; False when trio has something to do."""
+        """Waits until a client's socket is ready and starts a new slice; False if trio has work."""
         cdef int64_t left_ns = self._due_ns - now_ns()
         cdef timespec timeout
         cdef pollfd[2] polled

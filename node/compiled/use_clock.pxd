@@ -1,9 +1,9 @@
-"""What notes of the use of keys say: see use_clock.pyx."""
+"""LRU and LFU data of keys: see use_clock.pyx."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 
-cpdef enum:  # what is observed: times for LRU, frequencies for LFU
+cpdef enum:  # what is tracked: access times for LRU, frequencies for LFU
     NOTHING = 0
     TIMES = 1
     FREQUENCIES = 2
@@ -11,7 +11,7 @@ cpdef enum:  # what is observed: times for LRU, frequencies for LFU
 
 cdef class UseClock:
     cdef readonly int observed
-    cdef public object on_asked  # begins to observe times, where nothing was observed so far
+    cdef public object on_asked  # starts tracking access times, if nothing is tracked yet
     cdef uint32_t _number
     cdef int64_t _since_ms
     cdef int64_t _log_factor

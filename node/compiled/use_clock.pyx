@@ -1,17 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What is noted of a key's use: 32 bits that say when it was used last, or how often.
+"""A key's LRU/LFU data, called its note: 32 bits that say when it was last used, or how often.
 
-The upper 3 bits are the number of the observation, and each change of the policy begins a new one: a note
-of another observation says nothing, so nobody has to look for old notes. (Numbers come back after seven
-changes; a note that has stood all the time without a use may count again then.) 0 says nothing, too.
+The upper 3 bits number the observation period, and each policy change starts a new period. A note from
+another period is ignored, so old notes need not be cleared. (Numbers repeat after seven changes; the note of
+a key that was unused all that time may then count again.) A note of 0 is ignored too.
 
-The other 29 bits are, for LRU, the time of the last use in tenths of a second; for LFU the minute of it,
-and in the low 8 bits a counter. That grows with a probability that falls with its value, and loses one in
-each `lfu-decay-time` minutes. Times go round in a ring, of which half counts as past: 310 days, or two
-years of minutes.
+For LRU, the other 29 bits are the time of last use in tenths of a second. For LFU they are the minute of last
+use, and a counter in the low 8 bits. The counter grows with a probability that falls with its value, and
+drops by one every `lfu-decay-time` minutes. Times wrap around, and half of the range counts as past: 310 days
+for LRU, two years for LFU.
 
-Of a key without a note it is only known that it was not used since observation began (or it has the
-frequency of a new key): an idle time is never too long.
+A key without a note counts as unused since the period started (or has the frequency of a new key), so an idle
+time is never overstated.
 
 Source: https://redis.io/docs/reference/eviction/, "The new LFU mode".
 """
@@ -26,38 +26,38 @@ cdef enum:
     TICK_MS = 100
     MINUTE_MS = 60000
     NUMBER_SHIFT = 29
-    TICKS = 1 << 29  # of the ring
+    TICKS = 1 << 29  # the range in which times wrap around
     MINUTES = 1 << 21
     IDLE_MAX_S = 300 * 86400
 
 
 cdef inline int64_t _passed(int64_t since, int64_t now, int64_t ring) noexcept nogil:
-    """From one time to another in a ring; 0 when the clock was set back."""
+    """The time elapsed from `since` to `now`, modulo `ring`; 0 if the clock was set back."""
     cdef int64_t passed = (now - since) & (ring - 1)
     return passed if passed < ring >> 1 else 0
 
 
 @cython.final
 cdef class UseClock:
-    """Makes notes and reads them. `observed` is what they are about."""
+    """Creates and reads notes. `observed` says what they track."""
 
     def __init__(self, rng):
         self._chance = rng.getrandbits(64) | 1
 
     def observe(self, observed, int64_t now_ms):
-        """Begins a new observation."""
+        """Starts a new observation period."""
         self.observed = observed
         self._number = self._number % 7 + 1
         self._since_ms = now_ms
 
     def set_pace(self, int64_t log_factor, int64_t decay_minutes):
-        """How hard it is for a counter to grow, and after how many minutes it loses one; 0: never."""
+        """Sets how slowly a counter grows, and after how many minutes it drops by one (0: never)."""
         self._log_factor, self._decay_minutes = log_factor, decay_minutes
 
     cpdef uint32_t made(self, int64_t now_ms, int64_t idle_s=-1, int64_t frequency=-1) noexcept:
-        """The note of a key that is made now, perhaps with an idle time or a counter that it had elsewhere.
+        """The note for a key created now, optionally with an idle time or counter from elsewhere.
 
-        Less than 0 is neither, and what is not observed does not count.
+        A negative value means not given. The value that is not being tracked is ignored.
         """
         cdef int64_t ticks
         if self.observed == TIMES:
@@ -69,7 +69,7 @@ cdef class UseClock:
     cpdef uint32_t used(self, uint32_t note, int64_t now_ms, bint creates, bint touches) noexcept:
         """The note of a key after a command on it.
 
-        A command that `creates` keys has made those without a note; one that does not `touches` leaves no trace on others.
+        With `creates`, a key without a note counts as new. Without `touches`, other keys keep their note.
         """
         cdef int64_t counter
         if creates and note >> NUMBER_SHIFT != self._number:
@@ -82,7 +82,7 @@ cdef class UseClock:
         return self.made(now_ms, -1, counter + self._grows(counter))
 
     cdef bint _grows(self, int64_t counter) noexcept:
-        """Whether one more use counts."""
+        """Whether this access increments the counter."""
         if counter <= INITIAL or counter == MOST:
             return counter != MOST
         # xorshift64: George Marsaglia, "Xorshift RNGs", 2003
@@ -92,13 +92,13 @@ cdef class UseClock:
         return (self._chance >> 11) * (1.0 / (<uint64_t> 1 << 53)) * ((counter - INITIAL) * self._log_factor + 1) < 1
 
     cpdef int64_t idle_ms(self, uint32_t note, int64_t now_ms) noexcept nogil:
-        """For how long a key has not been used, where times are observed."""
+        """How long a key has been unused. Valid while times are tracked."""
         if note >> NUMBER_SHIFT != self._number:
             return max(now_ms - self._since_ms, 0)
         return _passed(note & (TICKS - 1), now_ms // TICK_MS, TICKS) * TICK_MS
 
     cpdef int64_t frequency(self, uint32_t note, int64_t now_ms) noexcept nogil:
-        """The counter of a key, 0 to 255, as it is now, where frequencies are observed."""
+        """A key's current counter, 0 to 255. Valid while frequencies are tracked."""
         cdef int64_t counter = INITIAL, minute = self._since_ms // MINUTE_MS
         if note >> NUMBER_SHIFT == self._number:
             counter, minute = note & 255, note >> 8
@@ -107,8 +107,8 @@ cdef class UseClock:
         return max(counter - _passed(minute, now_ms // MINUTE_MS, MINUTES) // self._decay_minutes, 0)
 
     cpdef int64_t rank(self, uint32_t note, int64_t now_ms) noexcept:
-        """How much a key deserves to be evicted: the longer unused, or the less often used, the more.
+        """A key's eviction priority: higher the longer it is unused, or the less often it is used.
 
-        Ranks of other moments compare with it.
+        Ranks computed at different times are comparable.
         """
         return self.idle_ms(note, now_ms) - now_ms if self.observed == TIMES else -self.frequency(note, now_ms)

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Keys to evict, found and removed without a Python object for those that are only looked at.
+"""Finds and removes keys to evict, without a Python object for the keys that are only sampled.
 
-`node.keyspace.evict` tells how they are chosen. Here the pool knows a key by its hash, which leads to it in its slot.
+`node.keyspace.evict` explains how they are chosen. The pool identifies a key by its slot and hash.
 """
 
 cimport cython
@@ -22,8 +22,8 @@ from node.compiled.use_clock cimport UseClock
 
 cdef enum:
     POOL_KEYS = 16
-    SAMPLES = 5  # elements of a big value that stand for all when it is measured
-    TRIES = 1000  # for each key: ten times what it takes at most, on average
+    SAMPLES = 5  # elements sampled to estimate the size of a big value
+    TRIES = 1000  # per key: ten times the average needed in the worst case
 
 cdef enum:
     BY_USE = 0
@@ -34,7 +34,7 @@ ORDERS = {"lru": BY_USE, "lfu": BY_USE, "ttl": BY_DEADLINE, "random": BY_CHANCE}
 
 
 cdef struct Candidate:
-    int64_t rank  # how much it deserves to go
+    int64_t rank  # the highest is evicted first
     uint64_t hashed
     Py_ssize_t database
     Py_ssize_t slot
@@ -42,7 +42,7 @@ cdef struct Candidate:
 
 @cython.auto_pickle(False)
 cdef class Pool:
-    """The best candidates that were seen, the best of them last. Some may have gone since."""
+    """The best candidates seen so far, the best last. Some may have been deleted since."""
 
     cdef UseClock _uses
     cdef object _random
@@ -56,11 +56,11 @@ cdef class Pool:
         self._uses, self._random = uses, rng.random
 
     def choose(self, bint volatile, str order not None):
-        """Begins anew with another policy: only keys with a deadline, or all, in one of ORDERS."""
+        """Resets the pool for a new policy: `volatile` keys only or all keys, in one of ORDERS."""
         self._volatile, self._order, self._count = volatile, ORDERS[order], 0
 
     def offer(self, Py_ssize_t database, Py_ssize_t slot, Table table not None, bytes key not None, int64_t now_ms):
-        """Takes in a key that was found otherwise, if it deserves to go."""
+        """Adds a key that was found by other means, if it ranks high enough."""
         cdef uint64_t hashed = hash_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
         cdef uint64_t* entry = find(&table.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         self._now_ms = now_ms
@@ -71,10 +71,10 @@ cdef class Pool:
         self, list databases not None, list drawn not None, Py_ssize_t samples, int64_t now_ms, Py_ssize_t wanted_bytes,
         Py_ssize_t most
     ):
-        """Removes up to `most` keys from their slots, until so much memory is free; returns them and what that was.
+        """Evicts up to `most` keys, until `wanted_bytes` are freed; returns the keys and the bytes freed.
 
-        Each comes with the number of its database, and whether it had a deadline. `databases` are the slots of all; keys are drawn
-        from those whose numbers are in `drawn`, with the keys of their longest slot.
+        Each key comes with its database number and whether it had a deadline. `databases` has the slots of
+        every database. `drawn` lists the databases to sample, as (number, keys in its largest slot).
         """
         cdef list gone = []
         cdef Py_ssize_t freed = 0, number, longest
@@ -82,7 +82,7 @@ cdef class Pool:
         while len(gone) < most and freed < wanted_bytes:
             for number, longest in drawn:
                 self._draw(number, databases[number], longest, 1 if self._order == BY_CHANCE else samples)
-            drawn.append(drawn.pop(0))  # of equals the first goes
+            drawn.append(drawn.pop(0))  # rotated, because order breaks ties
             if not self._count:
                 break
             while self._count:
@@ -94,7 +94,7 @@ cdef class Pool:
         return gone, freed
 
     cdef tuple _take(self, Slots slots, const Candidate* best, Py_ssize_t* freed):
-        """Removes a key; None when it may not go, or is gone."""
+        """Removes a key; None if it is gone or may not be evicted."""
         cdef PyObject* found = table_at(slots, <int> best.slot)
         cdef Table table = None if found == NULL else <Table> found
         cdef char* record = NULL if found == NULL else find_hashed(&table.data, best.hashed)
@@ -115,10 +115,10 @@ cdef class Pool:
         return best.database, key, was_timed
 
     cdef int _draw(self, Py_ssize_t number, Slots slots, Py_ssize_t longest, Py_ssize_t count) except -1:
-        """Offers about `count` random keys, each as likely; fewer where many tries do not find them.
+        """Offers about `count` uniformly random keys; fewer if many tries do not find enough.
 
-        No slot has more than `longest`. Those of one slot come together: hashes put keys of all ages into each. A slot is
-        taken as often as its keys make up for.
+        No slot has more than `longest` keys. Keys are taken from a slot together, since hashing puts keys of
+        all ages into each slot. A slot is chosen in proportion to its number of keys.
         """
         cdef double drawn, part
         cdef Py_ssize_t slot, size, left, found = 0
@@ -135,7 +135,7 @@ cdef class Pool:
                 continue
             table = <Table> there
             size = max(count, table.data.count)
-            part = (drawn - slot) * longest / size  # below 1 as often as the slot is to be taken, and then anything
+            part = (drawn - slot) * longest / size  # below 1 with the slot's probability, and then uniform
             if part >= 1:
                 continue
             part *= <size_t> 1 << table.data.depth
@@ -172,7 +172,7 @@ cdef class Pool:
         place = self._count
         while place and candidates[place - 1].rank > rank:
             place -= 1
-        if self._count == POOL_KEYS:  # the last of them gives up its place
+        if self._count == POOL_KEYS:  # the worst candidate is dropped
             place -= 1
             memmove(candidates, candidates + 1, place * sizeof(Candidate))
         else:

@@ -1,4 +1,4 @@
-"""Who waits for which key: see waiting.pyx."""
+"""Clients blocked on keys: see waiting.pyx."""
 
 from libc.stdint cimport int64_t
 
@@ -11,8 +11,8 @@ from node.engine.command cimport Whole
 cdef class Attempt:
     cdef Whole handler
     cdef list words
-    cdef int first, last  # where the keys are, of which only the one that has changed is asked for; 0: all are
-    cdef bint is_counted  # the word before them says how many there are
+    cdef int first, last  # range of the keys; a retry names only the changed key; 0: it names all
+    cdef bint is_counted  # the argument before the keys is their count
     cdef bytes takes
     cdef int64_t due_ms
 
@@ -20,14 +20,14 @@ cdef class Attempt:
 
 
 cdef class Waiter(Block):
-    cdef object at_end  # called when it waits no more
+    cdef object at_end  # called when the wait ends
     cdef readonly object session
     cdef readonly list argv, keys
     cdef bytes takes, null
     cdef object attempt
     cdef Timer due_timer
     cdef bint claims
-    cdef bint is_plain  # its session has no peculiarity, and its connection is read as before
+    cdef bint is_plain  # the session is not `peculiar`, and its socket is still being read
     cdef list places
     cdef Queues queues
 
@@ -35,7 +35,7 @@ cdef class Waiter(Block):
 cdef class Queue:
     cdef bytes takes
     cdef Place first, last
-    cdef Queue other  # of the same key, whose waiters take something else
+    cdef Queue other  # the next queue of the same key, with another `takes`
 
 
 cdef class Place:
@@ -53,8 +53,8 @@ cdef class Queues:
     cdef dict _blocked
     cdef list _watchers
     cdef bint _serving
-    cdef bytes _served  # the key whose waiters are served
-    cdef bint _is_gone  # the one who was served last has left nothing there
+    cdef bytes _served  # the key whose waiters are being served
+    cdef bint _is_gone  # the last waiter served has emptied the key
 
     cdef int serve_now(self) except -1
     cdef Waiter _wait(self, call, list argv, list keys, attempt, deadline_ms, bytes null, bytes takes, bint claims)

@@ -1,10 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Clients that wait for keys: who waits for which, and how they are served. `node.clients.blocking` has the rules.
+"""Clients blocked on keys: their queues, and how they are served. `node.clients.blocking` has the rules.
 
-Workers live in this: each of their requests waits, and each job serves one. So an ordinary client begins to wait here, right
-behind the handler that has found nothing (`begin_wait`), and is answered right behind the command that has changed its key,
-without Python's gates, and without telling the kernel that nothing is read from it: its socket is looked at only when it has
-something, which most workers send after the reply.
+This is the hot path of job workers: each of their requests blocks, and each job serves one. So an ordinary
+client blocks here, right after its handler found nothing (`begin_wait`), and is answered right after the
+command that changed its key. That skips Python's gates, and the system call that would stop reads from the
+socket: the socket is only examined when it has input, and most workers send none before the reply.
 """
 
 cimport cython
@@ -32,15 +32,15 @@ from node.engine.events import EventClass
 from node.resp.encode import error
 
 cdef enum:
-    # Words of XREADGROUP GROUP <name> <consumer> CLAIM <ms>, as it is tried again
+    # Argument indexes in XREADGROUP GROUP <name> <consumer> CLAIM <ms>, the form used for retries
     GROUP_AT = 2
     CLAIM_AT = 4
 
 KEYS = b"keys"
-"""The kind of their blocks."""
+"""The `kind` of a block on keys."""
 
 TAKES_OF_GROUP = b"group:"
-"""What `takes` of those begins with who read as a group: they hear that their key is gone, too."""
+"""Prefix of `takes` for consumer group readers, which are also notified when their key is deleted."""
 
 cdef bytes _KEYS = KEYS, _OF_GROUP = TAKES_OF_GROUP
 cdef bytes _WRONG_TYPE = b"WRONGTYPE Operation against a key holding the wrong kind of value"
@@ -49,8 +49,9 @@ cdef object _OF_DATABASE = EventClass.DATABASE
 
 @cython.auto_pickle(False)
 cdef class Attempt:
-    """Runs the command of a client that waits again, since one of its keys has changed. The reply, or None when there is still
-    nothing to take. What it has changed is in `called` then.
+    """Retries a blocked client's command after one of its keys has changed.
+
+    `run` returns the reply, or None if there is still nothing to take. Its changes are then in `called`.
     """
 
     cdef bytes run(self, Queues queues, object call, bytes key):
@@ -63,7 +64,7 @@ cdef class Attempt:
         request = run_words(self.handler, call, words, self.first == 0)
         if request.refusal.size:
             why = PyBytes_FromStringAndSize(request.refusal.start, request.refusal.size)
-            # A key of another type is passed over, but not one to which the command would move what it takes.
+            # A source key of the wrong type is skipped; a destination of the wrong type is an error.
             if not self.first or why != _WRONG_TYPE or queues._has(call, key, self.takes):
                 raise CommandError(why)
             return None
@@ -88,44 +89,46 @@ cdef class Waiter(Block):
             self.at_end()
 
     def __call__(self):
-        """Its time is over."""
+        """Called on timeout."""
         if self.session.blocked is self:
             self.queues._clients.unblock(self.session, self.null)
 
 
 cdef class Queue:
-    """Those who wait for a key and take the same, by the time they came: the first is found, and any is removed, at once."""
+    """Waiters on one key with the same `takes`, oldest first. Finding the first and removing any is O(1)."""
 
 
 cdef class Place:
-    """A waiter's in the queue of one of its keys."""
+    """A waiter's entry in the queue of one of its keys."""
 
 
 cdef class Queues:
-    """All waiters. See `node.clients.blocking.Blocking`, which this is the compiled part of."""
+    """All waiters. The compiled part of `node.clients.blocking.Blocking`."""
 
     def __init__(self, clock, clients, timers, pushes, changes, list watchers not None, apply, refusal, on_served, has):
-        """`watchers` are those of server/propagation.py; we are among them only while somebody waits. `on_served` is told of each
-        that need not wait any more. `has` says whether there is a value of a type at a key.
+        """`watchers` is the list of server/propagation.py; we are in it only while a client is blocked.
+
+        `on_served` is called for each waiter that is served. `has` says whether a key holds a given type.
         """
         self._clock, self._clients, self._timers, self._pushes, self._changes = clock, clients, timers, pushes, changes
         self._blocked = clients.blocked
         self._watchers, self._apply, self._refusal, self._on_served, self._has = watchers, apply, refusal, on_served, has
         self._watcher = self._noticed
         self.waited = {}  # database and key → the first of its queues
-        self.claimed = {}  # those among them whose waiters hear of changes without a name, too → how many
+        self.claimed = {}  # keys whose waiters also need changes that have no event name → how many waiters
         self.ready = {}
 
     def wait(
         self, call, list argv not None, keys, attempt, deadline_ms, bytes null not None, bytes takes not None=b"",
         bint claims=False,
     ):
-        """Makes the client of `call` wait for `keys` of its database; what the handler then returns.
+        """Blocks the client of `call` on `keys` of its database. The handler returns the result.
 
-        `attempt` (call, key) is made again when a key changes: the reply, or None. `deadline_ms` is Unix time, None for ever, and
-        `null` the reply when it has passed. `takes` names what an attempt takes, a type for example: where one waiter found
-        nothing, those behind it that take the same are not even tried. Empty for those that only read: each of them is tried.
-        Who `claims` may find something without a change.
+        `attempt(call, key)` is retried when a key changes, and returns the reply or None. `deadline_ms` is
+        Unix time, None for no timeout; `null` is the reply on timeout. `takes` names what an attempt
+        consumes, such as a type: once a waiter finds nothing, later waiters with the same `takes` are
+        skipped. It is empty for pure readers, which are all tried. With `claims`, the waiter may find
+        something even though nothing changed.
         """
         return self._wait(call, argv, list(keys), attempt, deadline_ms, null, takes, claims)
 
@@ -170,7 +173,7 @@ cdef class Queues:
         return self._arm(waiter)
 
     cdef int _arm(self, Waiter waiter) except -1:
-        """After an attempt that found nothing."""
+        """After an attempt that found nothing: sets the retry timer of a waiter that claims."""
         cdef int64_t due_ms
         if waiter.due_timer is not None:
             waiter.due_timer.cancel()
@@ -188,7 +191,7 @@ cdef class Queues:
             self._serve_one(waiter, waiter.keys[0][1])
         finally:
             self._serving = False
-        self.serve()  # what it took may be a change for others
+        self.serve()  # its changes may unblock other clients
 
     cdef int _forget(self, Waiter waiter) except -1:
         cdef Place place
@@ -223,7 +226,7 @@ cdef class Queues:
         return 0
 
     cdef int _drop(self, tuple name, Queue queue) except -1:
-        """Nobody is left in a queue."""
+        """Removes an empty queue."""
         cdef Queue first = self.waited[name]
         if first is not queue:
             while first.other is not queue:
@@ -236,7 +239,7 @@ cdef class Queues:
         return 0
 
     def waiters(self):
-        """All of them, each once."""
+        """All waiters, each once."""
         cdef Queue queue
         cdef Place place
         cdef dict found = {}
@@ -250,7 +253,7 @@ cdef class Queues:
         return list(found)
 
     def is_for_group(self, tuple name not None):
-        """Whether among those who wait for a key is one who reads as a group."""
+        """Whether a consumer group reader is blocked on the key."""
         cdef Queue queue = self.waited[name]
         while queue is not None:
             if queue.takes.startswith(_OF_GROUP):
@@ -258,11 +261,11 @@ cdef class Queues:
             queue = queue.other
         return False
 
-    # Keys change
+    # Key changes
 
     def _noticed(self, list changes not None):
         for kind, event, key, index in changes:
-            if kind is _OF_DATABASE:  # SWAPDB and the like: any key waited for in it may be there now
+            if kind is _OF_DATABASE:  # SWAPDB and the like: any awaited key of the database may exist now
                 for name in self.waited:
                     if name[0] == index:
                         self.ready[name] = None
@@ -272,13 +275,13 @@ cdef class Queues:
                     self.ready[name] = None
 
     def serve(self):
-        """Called after each command that changed something: serves those whose keys changed."""
+        """Serves the waiters whose keys changed. Called after each command that changed something."""
         if self.ready and not self._serving:
-            self._clock.update()  # a transaction may have taken longer than a key it made was to live
+            self._clock.update()  # a transaction may have outlasted the TTL of a key it created
             self.serve_now()
 
     cdef int serve_now(self) except -1:
-        """What serving one changes may serve another; this goes on until nothing is ready."""
+        """Serves waiters until no key is ready, since serving one waiter may unblock another."""
         cdef Queue queue
         cdef list queues
         if self._serving:
@@ -315,7 +318,7 @@ cdef class Queues:
         return 0
 
     cdef bint _serve_one(self, Waiter waiter, bytes key) except -1:
-        """Whether the waiter waits no more."""
+        """Tries one waiter; True if it is no longer blocked."""
         cdef object session = waiter.session, call, pushes = self._pushes
         cdef bytes reply
         cdef bint is_told = False
@@ -332,14 +335,14 @@ cdef class Queues:
             try:
                 if type(waiter.attempt) is Attempt:
                     reply = (<Attempt> waiter.attempt).run(self, call, key)
-                    if reply is not None and (<Attempt> waiter.attempt).first:  # one change, whatever events it makes
+                    if reply is not None and (<Attempt> waiter.attempt).first:  # one change for all events
                         add(self._changes, at.changes_total, 1 - called.change_count)
                     is_told = self._apply_here(waiter, call, key)
                 else:
                     reply = waiter.attempt(call, key)
             except CommandError as refused:
                 reply = error(refused.text)
-            if not is_told and (self._changes.log or reply is not None):  # keys may have expired when they were looked at
+            if not is_told and (self._changes.log or reply is not None):  # the lookup may have expired keys
                 self.plane.is_unsettled = True
                 self._apply(session, waiter.argv)
         finally:
@@ -355,8 +358,9 @@ cdef class Queues:
         return reply is not None
 
     cdef bint _apply_here(self, Waiter waiter, call, bytes key) except -1:
-        """Applies what the attempt has changed, if nobody but replicas, files and clients that wait hears of it. Otherwise it is
-        noted, to be applied as any command's.
+        """Applies the attempt's changes here if only replicas, files and blocked clients need them.
+
+        Otherwise logs them, to be applied like any command's, and returns False.
         """
         cdef Request request = called
         cdef Plane plane = self.plane
@@ -380,7 +384,7 @@ cdef class Queues:
             if plane._watched and name in plane._watched:
                 is_quiet = False
             elif waiter.takes and name[1] == key and name[0] == index:
-                # Those behind it are tried in any case, unless it has taken the last.
+                # Later waiters are tried anyway, unless this one took the last element.
                 self._is_gone = strcmp(change.event, b"del") == 0
             elif name in (self.waited if change.event[0] else self.claimed):
                 names.append(name)
@@ -401,7 +405,7 @@ cdef class Queues:
         return True
 
     cdef int _answer(self, Waiter waiter, bytes reply) except -1:
-        """Answers a client that waits no more, and lets it go on."""
+        """Sends the reply and unblocks the client."""
         cdef Plane plane = self.plane
         cdef object session = waiter.session, connection
         cdef bint is_plain = waiter.is_plain and not reply.startswith(b"-")  # errors are counted
@@ -428,7 +432,7 @@ cdef class Queues:
 
 
 cdef class Waiting:
-    """Runs a command that may wait in place of its handler, `func`."""
+    """Wraps `func`, the handler of a command that may block."""
 
     def __init__(self, Queues queues not None, command not None):
         self.queues, self.func, self.handler = queues, command.run, command.spec.handler
@@ -437,18 +441,18 @@ cdef class Waiting:
         self.reads_streams = self.native.keys[0].keyword != NULL
 
     def __call__(self, call, list argv not None):
-        """The reply, or the Block of a client that waits."""
+        """The reply, or a Block if the client must wait."""
         cdef int first, last
         cdef object reply = self.func(call, argv), session = call.session
         if type(reply) is bytes:
             return reply
-        if session.from_primary or session.deny_blocking:  # its time is over at once
-            return call.reply.null if self.moves else call.reply.null_array  # the element that would have been moved
+        if session.from_primary or session.deny_blocking:  # times out at once
+            return call.reply.null if self.moves else call.reply.null_array  # a move replies with one element
         last = find_keys(called, &self.native.keys[0], &first)
         return self._wait(call, argv, reply, first, last)
 
     cdef Waiter _wait(self, call, list argv, found, int first, int last):
-        """Has the client wait for the keys at these places. `found` is what the handler has answered: see `Whole`."""
+        """Blocks on the keys in arguments `first` to `last`. `found` is the handler's result: see `Whole`."""
         cdef Attempt attempt = Attempt.__new__(Attempt)
         cdef bytes takes = self.takes
         cdef bint claims = False
@@ -456,12 +460,12 @@ cdef class Waiting:
         if type(found) is tuple:
             found, attempt.words = found
             if takes == _OF_GROUP:
-                # Where one consumer of a group finds nothing new, the others of the group would not either.
+                # If one consumer finds nothing new, neither would the others of its group.
                 takes += attempt.words[GROUP_AT]
                 claims = attempt.words[CLAIM_AT] == b"CLAIM"
                 if claims:
                     takes += b" " + attempt.words[CLAIM_AT + 1]
-                    attempt.run(self.queues, call, b"")  # which says when it is due
+                    attempt.run(self.queues, call, b"")  # sets `due_ms`
         else:
             attempt.words, attempt.first, attempt.last = argv, first, last
             attempt.is_counted = self.native.keys[0].count_at != 0
@@ -470,7 +474,7 @@ cdef class Waiting:
 
 
 cdef bint begin_wait(Plane plane, object connection, object session, Native native) except -1:
-    """Has the client of the request at hand, behind which there is nothing more, wait; False where that is Python's."""
+    """Blocks the client on the current request, the last in its input; False if Python must do it."""
     cdef object call, changes = plane._changes, found
     cdef Waiting waiting
     cdef Waiter waiter
@@ -492,9 +496,10 @@ cdef bint begin_wait(Plane plane, object connection, object session, Native nati
     write(call, at.call_slot, plane.placed_slot)
     argv = words_of(plane)
     last = find_keys(plane, &native.keys[0], &first)
-    found = waiting.func(call, argv) if waiting.reads_streams else plane.wait_until_ms  # the former says what to try then
+    # For streams, the handler returns the arguments to retry with.
+    found = waiting.func(call, argv) if waiting.reads_streams else plane.wait_until_ms
     waiter = waiting._wait(call, argv, found, first, last)
-    if changes.log:  # a consumer that had to be made
+    if changes.log:  # a consumer was created
         propagate_input(plane)
         plane.is_unsettled = True
         plane._after.apply(session, native.command, argv)
@@ -506,12 +511,12 @@ cdef bint begin_wait(Plane plane, object connection, object session, Native nati
     queues._blocked[<object> read(session, at.session_id)] = session
     if waiter.deadline_ms is not None:
         waiter.timer = queues._timers.at(waiter.deadline_ms, waiter)
-    write(connection, at.connection_careful, True)  # what it sends meanwhile is looked at by Python
+    write(connection, at.connection_careful, True)  # Python handles any input that arrives meanwhile
     return True
 
 
 def tell_slow(timing, outcome, session, command, list argv not None, elapsed_ns):
-    """Tells `timing` of a slow call. If its `outcome` is that the client waits for keys, that is told when the wait ends."""
+    """Reports a slow call to `timing`. If `outcome` is a block on keys, reports it when the wait ends."""
     if type(outcome) is Waiter:
         (<Waiter> outcome).at_end = lambda: timing.tell(session, command, argv, elapsed_ns)
         (<Waiter> outcome).is_plain = False

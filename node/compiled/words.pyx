@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Reads the words of a request that comes in pieces, for `node.resp.request`."""
+"""Reads the arguments of a request that arrives in pieces, for `node.resp.request`."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
@@ -23,13 +23,13 @@ cdef extern from "Python.h":
 
 cdef enum:
     LINE_END_BYTES = 2
-    FIRST_BYTES = 1 << 20  # for which there is room at once
+    FIRST_BYTES = 1 << 20  # largest initial capacity
     GROWTH = 4
-    DIGITS_MAX = 5  # longer words, and odd headers, are for the caller, who knows limits and errors
+    DIGITS_MAX = 5  # longer arguments and odd headers are left to the caller, which knows limits and errors
 
 
 def take_words(bytes data, Py_ssize_t pos, Py_ssize_t count, list words):
-    """Appends up to `count` words that stand whole in `data` from `pos` on; returns the position behind them."""
+    """Appends up to `count` complete arguments from `data`, starting at `pos`; returns the end offset."""
     cdef const char* text = PyBytes_AS_STRING(data)
     cdef Py_ssize_t end = PyBytes_GET_SIZE(data), here, start
     cdef int64_t size
@@ -50,13 +50,14 @@ def take_words(bytes data, Py_ssize_t pos, Py_ssize_t count, list words):
 
 
 cdef class LongWord:
-    """A word that is on its way. What comes of it is written where it will stay, and no more room is taken than what has come
-    gives reason for.
+    """A long argument that is still arriving.
+
+    Its bytes are written to their final buffer, which grows only in proportion to what has arrived.
     """
 
     cdef PyObject* _text
     cdef Py_ssize_t _size
-    cdef readonly Py_ssize_t taken_bytes  # with the end of its line
+    cdef readonly Py_ssize_t taken_bytes  # including the line end
 
     def __cinit__(self, Py_ssize_t size):
         self._size = size
@@ -66,14 +67,14 @@ cdef class LongWord:
         Py_XDECREF(self._text)
 
     cdef int _make_room(self, Py_ssize_t end) except -1:
-        """For what of the word comes before `end`."""
+        """Grows the buffer to hold the argument up to offset `end`."""
         cdef Py_ssize_t room = PyBytes_GET_SIZE(<object> self._text)
         if min(end, self._size) > room:
             _PyBytes_Resize(&self._text, min(max(end, GROWTH * room), self._size))
         return 0
 
     def take(self, bytes data not None, Py_ssize_t start):
-        """Takes what belongs to it of `data` from `start` on; the position behind that."""
+        """Consumes this argument's bytes from `data`, starting at `start`; returns the end offset."""
         cdef Py_ssize_t end = min(PyBytes_GET_SIZE(data), start + self._size + LINE_END_BYTES - self.taken_bytes)
         if self.taken_bytes < self._size:
             self._make_room(self.taken_bytes + end - start)
@@ -85,7 +86,7 @@ cdef class LongWord:
         return end
 
     def receive(self, int fd):
-        """Takes what a socket has of it, and nothing behind it; how much that was, 0 at the end. Raises OSError."""
+        """Reads from a socket, never past this argument; returns the byte count, 0 at EOF. Raises OSError."""
         cdef iovec[2] parts
         cdef char[LINE_END_BYTES] line_end
         cdef Py_ssize_t room, at = min(self.taken_bytes, self._size)
@@ -103,5 +104,5 @@ cdef class LongWord:
         return got
 
     def whole(self):
-        """The word, None while some of it is missing."""
+        """The argument, or None while it is incomplete."""
         return <object> self._text if self.taken_bytes == self._size + LINE_END_BYTES else None

@@ -1,1 +1,1 @@
-"""What scripts run in, written against the C interface of Lua: see node/scripting/README.md."""
+"""The runtime for scripts, written against Lua's C API: see node/scripting/README.md."""

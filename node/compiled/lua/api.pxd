@@ -1,4 +1,4 @@
-"""Lua's C interface, and what all files of this folder know of a state of Lua: see api.pyx."""
+"""Lua's C API, and the per-state data shared by the files of this folder: see api.pyx."""
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
@@ -25,7 +25,7 @@ cdef enum:
     NUMBER = 3
     STRING = 4
     TABLE = 5
-    # Places beside the stack
+    # Pseudo-indices
     REGISTRY = -10000
     GLOBALS = -10002
     FIRST_UPVALUE = -10003  # the `Host`, in every function of ours
@@ -35,7 +35,7 @@ cdef enum:
     ALL_RESULTS = -1
     COUNT_KILOBYTES = 3  # for `gc`
     COUNT_REST = 4
-    LONG = 4096  # bytes of a string, or elements of a table, whose handling takes as long as many instructions
+    LONG = 4096  # a string of this many bytes, or table of this many elements, costs many instructions
 
 
 cdef struct Api:  # lua_… and luaL_…, in the order of api.pyx
@@ -96,30 +96,30 @@ cdef struct Api:  # lua_… and luaL_…, in the order of api.pyx
 cdef Api lua
 
 
-cdef enum Kept:  # values in Lua's registry, which are at hand without being looked up by name
-    # Fields of tables that stand for replies, in the order in which they count
+cdef enum Kept:  # values kept in Lua's registry, so that they need no lookup by name
+    # Fields of tables that represent replies, in order of precedence
     ERR, OK, DOUBLE, BIG_NUMBER, VERBATIM_STRING, MAP, SET
-    IS_COUNTED  # the field of an error that INFO has counted already
+    IS_COUNTED  # the field that marks an error as already counted for INFO
     KEYS, ARGV
-    # Of sandbox.lua
+    # From sandbox.lua
     WRAPPED, SCRIPT_GLOBALS, ENVIRONMENT, SCRIPTS, LIBRARIES, EXPLAIN, ERROR_REPLY
     PERFORM
     KEPT_COUNT
 
 
-cdef struct Host:  # one for each state of Lua
+cdef struct Host:  # one per Lua state
     void* bridge
-    void (*ask)(State*, Host*) noexcept nogil  # whether the script shall end, and raises if so
+    void (*ask)(State*, Host*) noexcept nogil  # raises if the script must be aborted
     int[<int> KEPT_COUNT] kept
-    size_t room_bytes  # for values, and for what is made of them outside of Lua
-    Buffer text  # that is being put together
+    size_t room_bytes  # memory limit for values, and for what is built from them outside Lua
+    Buffer text  # the text being built
     uint64_t random
-    # The script that runs
+    # The running script
     uint64_t run  # its number
     bint is_running, is_ending, may_call
     bint speaks_resp3  # redis.setresp
-    int64_t asked_ns  # when it was last asked whether it shall end; 0: never
-    int steps  # calls of Lua's libraries since then
+    int64_t asked_ns  # time of the last abort check; 0: never
+    int steps  # calls to Lua's libraries since then
 
 
 cdef inline Host* host_of(State* state) noexcept nogil:
@@ -135,14 +135,14 @@ cdef inline void push_kept(State* state, Host* host, Kept what) noexcept nogil:
 
 
 cdef inline int push_field(State* state, Host* host, int table, Kept name) noexcept nogil:
-    """Pushes a field of the table at a place that is counted from below, and returns its type."""
+    """Pushes a field of the table at the absolute stack index `table`, and returns its type."""
     push_kept(state, host, name)
     lua.rawget(state, table)
     return lua.type(state, -1)
 
 
 cdef inline int64_t truncated(double number) noexcept nogil:
-    """As x86 converts it, and so Redis: what does not fit is the least integer."""
+    """Converts like x86, and so like Redis: a value out of range becomes the minimum integer."""
     return <int64_t> number if -9223372036854775808.0 <= number < 9223372036854775808.0 else <int64_t> (<uint64_t> 1 << 63)
 
 
@@ -154,7 +154,7 @@ cdef int push_text(State* state, Host* host) noexcept nogil
 
 
 cdef inline char* more_text(State* state, Host* host, size_t size) noexcept nogil:
-    """Where the next bytes of the host's text go. Raises when Lua could not take so much."""
+    """Reserves `size` more bytes of the host's text and returns them. Raises if too much for Lua."""
     return host.text.start + host.text.size if host.text.size + size < host.text.room else grow_text(state, host, size)
 
 

@@ -1,8 +1,8 @@
 # cython: language_level=3
-"""Lua's C interface. Lupa brings Lua with it, linked into a module of its own; `find` looks its functions up there.
+"""Lua's C API. Lupa bundles Lua in one of its own modules; `find` looks up the functions there.
 
-Lua leaves a function by a jump when something is wrong, and its memory may run out wherever a value is made. So a function that
-makes values holds no Python object and no memory of its own: text is put together in the host's buffer.
+Lua raises errors with a long jump, and can run out of memory whenever a value is created. So a function that
+creates values must hold no Python object and no memory of its own: text is built in the host's buffer.
 """
 
 from node.engine.buffer cimport reserve
@@ -24,7 +24,7 @@ _AUXILIARY_NAMES = "error argerror checkany checktype checknumber checkinteger o
 
 
 def find(path: bytes) -> str:
-    """Takes the functions of the library that was loaded from `path`. Returns the name of one that it lacks, or nothing."""
+    """Resolves the functions in the library loaded from `path`. Returns a missing function's name, or ""."""
     cdef void* library = dlopen(path, RTLD_LAZY | RTLD_NOLOAD)
     cdef void* found
     names = [f"lua_{name}" for name in _NAMES.split()] + [f"luaL_{name}" for name in _AUXILIARY_NAMES.split()]
@@ -38,20 +38,20 @@ def find(path: bytes) -> str:
 
 
 cdef void define(State* state, Host* host, const char* name, Function function) noexcept nogil:
-    """Gives the table on top of the stack a function."""
+    """Adds a function to the table on top of the stack."""
     lua.pushlightuserdata(state, host)
     lua.pushcclosure(state, function, 1)
     lua.setfield(state, -2, name)
 
 
 cdef int fail_with(State* state, const char* text) noexcept nogil:
-    """Raises without the position of the caller, as Lua itself does."""
+    """Raises an error without the caller's position, as Lua itself does."""
     lua.pushstring(state, text)
     return lua.error(state)
 
 
 cdef void need_stack(State* state, int places, const char* what) noexcept nogil:
-    """Makes room on the stack. A function gets 8,000 places at most, which also bounds recursion."""
+    """Grows the stack. A function gets at most 8,000 stack slots, which also bounds recursion."""
     if not lua.checkstack(state, places):
         lua.fail(state, b"stack overflow (%s)", what)
 

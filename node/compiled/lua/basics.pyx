@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Lua's own functions as scripts get them: with what sandbox.lua has to ask before some, and with others in place of a few.
+"""Lua's built-in functions as scripts see them: guards that sandbox.lua puts before some, and replacements.
 
-A guard runs the function that it guards in its own frame, so that errors name it and the line of the script as they would without.
-Lua's count of instructions, which asks whether a script shall end, stands still inside of a function in C. A search that
-backtracks may take a second, and a loop of them would go on for hours: so the guards count, too.
+A guard runs the guarded function in its own frame, so errors name the same function and script line as they
+would without it. Lua's instruction count triggers the abort check, but does not advance inside a C function.
+A backtracking search may take a second, and a loop of them could run for hours, so the guards count calls.
 """
 
 from libc.math cimport floor
@@ -17,13 +17,13 @@ from node.compiled.lua.api cimport (
 ctypedef int (*Plain)(State*) noexcept nogil
 
 cdef enum:
-    STEPS_MAX = 16  # calls between two questions
+    STEPS_MAX = 16  # calls between two abort checks
     SEED_LOW = 0x330E  # of drand48
     MATCH_UPVALUES = 3  # of the function that string.gmatch returns
 
 
 cdef inline int _go_on(State* state, int upvalue) noexcept nogil:
-    """Runs the function that is guarded."""
+    """Runs the guarded function."""
     return (<Plain> lua.touserdata(state, upvalue))(state)
 
 
@@ -35,7 +35,7 @@ cdef inline void _step(State* state, Host* host, bint is_long) noexcept nogil:
 
 
 cdef bint _push_wrapped(State* state) noexcept nogil:
-    """Whether the first argument is a wrapper that cannot be written. Then what it wraps is pushed."""
+    """If the first argument is a read-only wrapper, pushes the wrapped table and returns True."""
     if lua.type(state, 1) != TABLE or not lua.getmetatable(state, 1):
         return False
     push_kept(state, host_of(state), WRAPPED)
@@ -50,28 +50,28 @@ cdef bint _push_wrapped(State* state) noexcept nogil:
 
 
 cdef int _counted(State* state) noexcept nogil:
-    """The guard of a function that takes longer the longer its first argument is."""
+    """Guard for a function whose time grows with the length of its first argument."""
     cdef int kind = lua.type(state, 1)
     _step(state, host_of(state), (kind == STRING or kind == TABLE) and lua.objlen(state, 1) > LONG)
     return _go_on(state, SECOND_UPVALUE)
 
 
 cdef int _writing(State* state) noexcept nogil:
-    """The guard of one that changes a table without asking its metatable."""
+    """Guard for a function that modifies a table and bypasses its metatable."""
     if _push_wrapped(state):
         fail_with(state, b"Attempt to modify a readonly table")
     return _counted(state)
 
 
 cdef int _reading(State* state) noexcept nogil:
-    """The guard of one that reads a table without asking its metatable."""
+    """Guard for a function that reads a table and bypasses its metatable."""
     if _push_wrapped(state):
         lua.replace(state, 1)
     return _go_on(state, SECOND_UPVALUE)
 
 
 cdef int _repeating(State* state) noexcept nogil:
-    """The guard of string.rep, which counts up to its second argument even for nothing."""
+    """Guard for string.rep, which loops up to its second argument even for an empty string."""
     cdef size_t size
     lua.checklstring(state, 1, &size)
     _step(state, host_of(state), <double> lua.checkinteger(state, 2) * size > LONG)
@@ -82,7 +82,7 @@ cdef int _repeating(State* state) noexcept nogil:
 
 
 cdef int _matching(State* state) noexcept nogil:
-    """The guard of string.gmatch: the function that it returns is counted. That keeps its upvalues, and ours follow."""
+    """Guard for string.gmatch: counts calls of its iterator. Our upvalues follow the iterator's own."""
     cdef int upvalue
     _go_on(state, SECOND_UPVALUE)
     for upvalue in range(1, MATCH_UPVALUES + 1):
@@ -99,7 +99,7 @@ cdef int _next_match(State* state) noexcept nogil:
 
 
 cdef int _guard(State* state) noexcept nogil:
-    """Returns the function in C that it is given, behind the guard that is its upvalue."""
+    """Wraps the given C function in the guard that is this closure's upvalue."""
     lua.pushvalue(state, FIRST_UPVALUE)
     lua.pushlightuserdata(state, lua.tocfunction(state, 1))
     lua.pushcclosure(state, <Plain> lua.touserdata(state, SECOND_UPVALUE), 2)
@@ -114,15 +114,16 @@ cdef int _call_upvalue(State* state) noexcept nogil:
 
 
 cdef int _framed(State* state) noexcept nogil:
-    """Returns a function in C that calls the one in Lua that it is given. `return f(…)` gives up the caller's frame, and with it
-    the line that an error names, unless `f` is in C.
+    """Wraps the given Lua function in a C function.
+
+    Unless `f` is a C function, the tail call `return f(…)` drops the caller's frame and so the error's line.
     """
     lua.pushcclosure(state, _call_upvalue, 1)
     return 1
 
 
 cdef int _pairs(State* state) noexcept nogil:
-    """Its upvalues are Lua's `next` and the guarded one: what a wrapper wraps is never handed out."""
+    """The upvalues are Lua's `next` and the guarded `next`, so that a wrapped table is never exposed."""
     lua.checktype(state, 1, TABLE)
     lua.pushvalue(state, THIRD_UPVALUE if _push_wrapped(state) else SECOND_UPVALUE)
     lua.pushvalue(state, 1)
@@ -138,7 +139,7 @@ cdef int _pairs_with(State* state) noexcept nogil:
 
 
 cdef int _unpack(State* state) noexcept nogil:
-    """Lua's own counts with 32 bits, and writes beyond its stack when they are not enough."""
+    """Replaces Lua's unpack, which counts in 32 bits and writes beyond its stack on overflow."""
     cdef int first, last
     cdef int64_t at, count
     lua.checktype(state, 1, TABLE)
@@ -153,7 +154,7 @@ cdef int _unpack(State* state) noexcept nogil:
 
 
 cdef int _pcall(State* state) noexcept nogil:
-    """Of an error that is a reply, the script gets the text."""
+    """pcall, except that the script gets only the text of an error reply."""
     cdef bint has_failed
     lua.checkany(state, 1)
     has_failed = lua.pcall(state, lua.gettop(state) - 1, ALL_RESULTS, 0) != 0
@@ -168,7 +169,7 @@ cdef int _pcall(State* state) noexcept nogil:
 
 
 cdef int _random(State* state) noexcept nogil:
-    """With the numbers of lrand48, which are the same on every machine."""
+    """math.random with the sequence of lrand48, which is the same on every machine."""
     cdef Host* host = host_of(state)
     cdef int count = lua.gettop(state)
     cdef double fraction, low = 1, high
@@ -205,7 +206,7 @@ cdef void _define_guard(State* state, Host* host, const char* name, Plain guard)
 
 
 cdef void define_basics(State* state, Host* host) noexcept nogil:
-    """Gives the table on top of the stack these functions, for sandbox.lua."""
+    """Adds these functions to the table on top of the stack, for sandbox.lua."""
     _seed(host, 0x1234ABCD)
     _define_guard(state, host, b"counted", _counted)
     _define_guard(state, host, b"writing", _writing)

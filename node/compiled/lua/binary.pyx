@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Numbers as bytes and as bits, which Lua 5.1 has no operators for: the libraries `struct` and `bit`.
+"""The `struct` and `bit` libraries: packing numbers into bytes, and the bit operations that Lua 5.1 lacks.
 
 Sources: http://www.inf.puc-rio.br/~roberto/struct/, https://bitop.luajit.org/api.html
 """
@@ -19,15 +19,15 @@ cdef enum:
 # struct
 
 
-cdef struct Format:  # and how far it was read
+cdef struct Format:  # a format string and its parsing state
     State* state
     const char* at
     bint is_big_endian
-    bint takes_any_letter  # as one that stands for nothing
+    bint takes_any_letter  # an unknown letter counts as zero bytes
     size_t alignment
-    char option  # the last one
-    size_t size  # of its value
-    size_t padding  # before that
+    char option  # the last option read
+    size_t size  # the size of its value
+    size_t padding  # before its value
 
 
 cdef void _open_format(Format* format, State* state) noexcept nogil:
@@ -48,7 +48,7 @@ cdef size_t _number_in(Format* format, size_t otherwise) noexcept nogil:
 
 
 cdef bint _next_option(Format* format, size_t position) noexcept nogil:
-    """Reads on to the next option that stands for bytes, which begin at `position` or are padded; False at the end."""
+    """Advances to the next data option and computes its padding at `position`; False at the end."""
     cdef size_t unit
     while format.at[0] and strchr(b" <>!", format.at[0]) != NULL:
         format.option = format.at[0]
@@ -87,7 +87,7 @@ cdef size_t _size_of(Format* format) noexcept nogil:
 
 
 cdef inline size_t _place(const Format* format, size_t byte) noexcept nogil:
-    """Where a byte of a number stands, counted from its lowest."""
+    """The offset of a number's byte; `byte` counts from the least significant."""
     return format.size - 1 - byte if format.is_big_endian else byte
 
 
@@ -119,7 +119,7 @@ cdef double _number_of(const Format* format, const char* data) noexcept nogil:
     if format.option == c"d":
         memcpy(&number, &bits, 8)
         return number
-    if format.option < c"a" or not size:  # a capital: without a sign
+    if format.option < c"a" or not size:  # upper case: unsigned
         return <double> bits
     return <double> (<int64_t> (bits << 64 - 8 * size) >> 64 - 8 * size)
 
@@ -133,7 +133,7 @@ cdef int _pack(State* state) noexcept nogil:
     cdef size_t byte, size
     cdef uint64_t bits
     _open_format(&format, state)
-    lua.pushnil(state)  # what an error calls the argument that is missing
+    lua.pushnil(state)  # so that errors report a missing argument as nil
     host.text.size = 0
     while _next_option(&format, host.text.size):
         memset(more_text(state, host, format.padding), 0, format.padding)
@@ -221,11 +221,12 @@ cdef void push_struct(State* state, Host* host) noexcept nogil:
     define(state, host, b"size", _size)
 
 
-# bit: numbers are taken modulo 2 ** 32, and results have a sign
+# bit: numbers are taken modulo 2 ** 32, and results are signed
 
 
 cdef uint32_t _word(State* state, int place) noexcept nogil:
-    cdef double shifted = lua.checknumber(state, place) + 6755399441055744.0  # 1.5 * 2 ** 52: its last bit counts ones
+    # Adding 1.5 * 2 ** 52 makes the last bit of the mantissa worth one.
+    cdef double shifted = lua.checknumber(state, place) + 6755399441055744.0
     cdef uint64_t bits
     memcpy(&bits, &shifted, 8)
     return <uint32_t> bits
@@ -303,7 +304,7 @@ cdef int _bswap(State* state) noexcept nogil:
 
 
 cdef int _tohex(State* state) noexcept nogil:
-    """So many digits as the second argument says, capitals if it is negative."""
+    """The second argument is the number of digits; a negative one selects upper case."""
     cdef uint32_t word = _word(state, 1)
     cdef int64_t count = HEX_DIGITS if lua.type(state, 2) == NONE else <int32_t> _word(state, 2)
     cdef char[HEX_DIGITS + 1] digits

@@ -11,15 +11,15 @@ cdef enum:
 cdef struct Job:  # a script or function to run, and its keys and arguments
     const char* name
     size_t name_bytes
-    int library  # of a function; NO_LIBRARY
+    int library  # a function's library; NO_LIBRARY for a script
     int key_count
     int count
     const char** words
     const size_t* sizes
-    size_t words_bytes  # of all together
+    size_t words_bytes  # the sum of `sizes`
     # The reply
     void* out  # the `Request` that gets it
-    bint is_counted  # an error that INFO has counted already
+    bint is_counted  # the reply is an error already counted for INFO
 
 
 cdef class Commands:

@@ -1,10 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Between a state of Lua and the node: scripts are run, call commands, and are ended.
+"""Connects a Lua state to the node: runs scripts, serves their commands, and aborts them.
 
-Every so many instructions Lua asks whether the script shall end (`_ask`). From then on each instruction raises, so that no pcall
-can go on. Python hears the question only of a script that takes long.
+At regular instruction counts, a hook checks whether the script must be aborted (`_ask`). If so, every further
+instruction raises, so that no pcall can continue. Python is consulted only for long-running scripts.
 
-Functions that make values of Lua hold no Python object, and those that use Python make no values: see api.pyx.
+Functions that create Lua values hold no Python object, and those that use Python create none: see api.pyx.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -29,27 +29,27 @@ from node.engine.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.memory cimport allocate
 
 cdef enum:
-    BY_COUNT = 8  # the mask of a hook
-    INSTRUCTIONS = 20000  # between two questions
+    BY_COUNT = 8  # the mask of the count hook
+    INSTRUCTIONS = 20000  # between two abort checks
     ASK_PYTHON_NS = 1000000
 
-    # What `_serve` answers
+    # Results of `_serve`
     DONE = 0
     NO_REQUEST = 1
     FAILED = 2
     FULL = 3  # there is no memory for the reply
 
-cdef char HOST  # its address is a name in Lua's registry
+cdef char HOST  # its address is a key in Lua's registry
 
 
 cdef class Commands:
-    """What scripts call: a function of Python that takes the words of a request, and returns the reply."""
+    """Runs a script's commands through a Python function that takes the arguments and returns the reply."""
 
     def __init__(self, call):
         self.call = call
 
     cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1:
-        """Runs the request that is on Lua's stack; False when that is none. The reply stays until the next call."""
+        """Runs the request on Lua's stack; False if invalid. The reply is valid until the next call."""
         cdef char[DOUBLE_BYTES_MAX] digits
         cdef const char* text
         cdef size_t size
@@ -66,10 +66,14 @@ cdef class Commands:
 
 
 cdef class Bridge:
-    """One per state of Lua. `failure` is what Python has raised while Lua called it: the script ends, and its caller raises it."""
+    """One per Lua state.
+
+    `failure` is an exception that Python raised in a call from Lua. It aborts the script, and the script's
+    caller raises it again.
+    """
 
     def __init__(self, Commands commands not None, surroundings, make_room, size_t room_bytes):
-        """`surroundings` are node.scripting.interpreter's. `make_room` collects garbage, when there are more than `room_bytes`."""
+        """`surroundings`: see node.scripting.interpreter. `make_room` collects garbage above `room_bytes`."""
         self.commands, self.surroundings, self.make_room = commands, surroundings, make_room
         self._replies = Request()
         self.host.bridge, self.host.ask, self.host.room_bytes = <void*> self, _ask, room_bytes
@@ -78,13 +82,14 @@ cdef class Bridge:
         close_buffer(&self.host.text)
 
     def close(self):
-        """Its state is gone."""
+        """Forgets the Lua state, which is gone."""
         self.state, self.heap = NULL, NULL
         self.make_room = None
 
     def enter(self, size_t thread):
-        """Takes over the memory of the state that has a coroutine at this address, and gives it the global function `open`, which
-        returns all that is compiled.
+        """Installs our allocator in the Lua state whose coroutine is at address `thread`.
+
+        Also defines the global function `open`, which returns all compiled functions and libraries.
         """
         self.heap = <Heap*> memset(allocate(sizeof(Heap)), 0, sizeof(Heap))
         self.heap.used_bytes = lua.gc(<State*> thread, COUNT_KILOBYTES, 0) * 1024 + lua.gc(<State*> thread, COUNT_REST, 0)
@@ -95,16 +100,16 @@ cdef class Bridge:
 
     @property
     def memory_bytes(self):
-        """What the state holds, garbage included."""
+        """Memory held by the state, including garbage."""
         return self.heap.used_bytes + self.heap.spare_bytes
 
     def limit(self, size_t limit_bytes):
-        """From here on the state gets no more memory than that; 0: any. What was kept for it is freed."""
+        """Sets the state's memory limit (0: none) and frees its cached blocks."""
         self.heap.limit_bytes = limit_bytes
         free_spare(self.heap)
 
     def run(self, int library, bytes name not None, int version, int key_count, list words not None):
-        """Runs a function of a library, or a script. Returns the reply, and whether it is an error that was counted.
+        """Runs a library function or a script. Returns the reply, and whether it is an already counted error.
 
         Raises MemoryError.
         """
@@ -130,13 +135,13 @@ cdef class Bridge:
         return reply, job.is_counted
 
     cdef bint fits(self, size_t size) except -1:
-        """Whether Lua can take values of so many bytes."""
+        """Whether Lua has memory for `size` more bytes of values."""
         if self.heap.used_bytes + size > self.host.room_bytes:
             self.make_room()
         return self.heap.used_bytes + size <= self.host.room_bytes
 
     cdef bint perform(self, Job* job, Request out) noexcept:
-        """Runs a job, and replies. False when memory ran out outside of the script: then the state is not to be used again."""
+        """Runs a job and replies. False if memory ran out outside the script: the state is then unusable."""
         cdef bint is_done
         job.out, job.is_counted = <void*> out, False
         push_kept(self.state, &self.host, PERFORM)
@@ -150,7 +155,7 @@ cdef class Bridge:
         return is_done
 
 
-# A script runs
+# Running a script
 
 
 cdef int _perform(State* state) noexcept nogil:
@@ -171,14 +176,14 @@ cdef int _perform(State* state) noexcept nogil:
     lua.rawget(state, -3)
     if is_script:
         push_kept(state, host, ENVIRONMENT)
-        lua.setfenv(state, -2)  # it may have taken another the last time
+        lua.setfenv(state, -2)  # the last run may have replaced its environment
     else:
         lua.getfield(state, -1, b"callback")
         lua.replace(state, -2)
         _push_words(state, job, 0, job.key_count)
         _push_words(state, job, job.key_count, job.count)
     is_done = _run_protected(state, host, 0 if is_script else 2)
-    if is_script and job.words_bytes + job.count > LONG:  # short ones may stay until the next script
+    if is_script and job.words_bytes + job.count > LONG:  # short arguments may stay until the next script
         lua.pushvalue(state, 2)
         _set_words(state, host, KEYS, job, 0, 0)
         _set_words(state, host, ARGV, job, 0, 0)
@@ -188,7 +193,7 @@ cdef int _perform(State* state) noexcept nogil:
 
 
 cdef void _push_words(State* state, const Job* job, int first, int end) noexcept nogil:
-    """Makes a table of some words of the request."""
+    """Pushes a table of the request's arguments from `first` to before `end`."""
     cdef int at
     lua.createtable(state, end - first, 0)
     for at in range(first, end):
@@ -197,14 +202,17 @@ cdef void _push_words(State* state, const Job* job, int first, int end) noexcept
 
 
 cdef void _set_words(State* state, Host* host, Kept name, const Job* job, int first, int end) noexcept nogil:
-    """The same as a field of the table on top of the stack."""
+    """Like `_push_words`, but stores the table in field `name` of the table on top of the stack."""
     push_kept(state, host, name)
     _push_words(state, job, first, end)
     lua.rawset(state, -3)
 
 
 cdef bint _run_protected(State* state, Host* host, int arguments) noexcept nogil:
-    """Calls what may be ended, below which EXPLAIN stands. Leaves its result on the stack, or what that has made of its error."""
+    """Makes an abortable call, with EXPLAIN below the function as its error handler.
+
+    Leaves the result, or the explained error, on the stack.
+    """
     cdef bint is_done
     host.run += 1
     host.is_ending = host.speaks_resp3 = False
@@ -217,7 +225,7 @@ cdef bint _run_protected(State* state, Host* host, int arguments) noexcept nogil
 
 
 cdef void _reply(State* state, Host* host, Job* job, Request out, bint is_done) noexcept nogil:
-    """With what is on top of the stack."""
+    """Replies with the value on top of the stack."""
     cdef size_t start = out.out_bytes
     cdef const char* text = NULL
     if not is_done:
@@ -238,7 +246,7 @@ cdef void _reply(State* state, Host* host, Job* job, Request out, bint is_done) 
         out.reply(text, strlen(text))
 
 
-# It calls commands
+# Commands called by a script
 
 
 cdef int _serve(State* state, Host* host, const char** reply) noexcept:
@@ -254,7 +262,7 @@ cdef int _serve(State* state, Host* host, const char** reply) noexcept:
 
 
 cdef bint _push_result(State* state) noexcept:
-    """Runs the request that is on the stack, and pushes its reply; whether that is an error."""
+    """Runs the request on the stack and pushes its reply; True if the reply is an error."""
     cdef Host* host = host_of(state)
     cdef const char* reply = b"ERR Please specify at least one argument for this redis lib call"
     cdef int answer = NO_REQUEST
@@ -286,7 +294,7 @@ cdef int _pcall(State* state) noexcept:
     return 1
 
 
-# It is ended
+# Aborting a script
 
 
 cdef void _on_count(State* state, void* _where) noexcept nogil:
@@ -299,7 +307,7 @@ cdef void _on_count(State* state, void* _where) noexcept nogil:
 
 
 cdef void _ask(State* state, Host* host) noexcept nogil:
-    """Raises if the script shall end."""
+    """Raises if the script must be aborted."""
     cdef int64_t now = now_ns()
     if not host.asked_ns:
         host.asked_ns = now
@@ -321,7 +329,7 @@ cdef void _ask_now(State* state, Host* host) noexcept nogil:
 
 
 cdef const char* _verdict(Host* host) noexcept with gil:
-    """The error with which the script shall end; NULL: it goes on."""
+    """The error to abort the script with; NULL if it may continue."""
     cdef Bridge bridge = <Bridge> host.bridge
     if not host.is_ending:
         try:
@@ -334,7 +342,7 @@ cdef const char* _verdict(Host* host) noexcept with gil:
     return PyBytes_AS_STRING(bridge.verdict) if host.is_ending else NULL
 
 
-# What sandbox.lua is given
+# Functions for sandbox.lua
 
 
 cdef int _ask_for_sandbox(State* state) noexcept nogil:
@@ -343,7 +351,7 @@ cdef int _ask_for_sandbox(State* state) noexcept nogil:
 
 
 cdef int _protected(State* state) noexcept nogil:
-    """Calls a function as a script is called: whether it has ended well, and its result or its explained error."""
+    """Calls a function like a script. Returns a success flag, and the result or the explained error."""
     cdef Host* host = host_of(state)
     push_kept(state, host, EXPLAIN)
     lua.pushvalue(state, 1)
@@ -358,7 +366,7 @@ cdef int _speak(State* state) noexcept nogil:
 
 
 cdef int _as_argument(State* state) noexcept nogil:
-    """Returns a value as a command would get it, or nothing."""
+    """Returns a value converted to a command argument, or nil."""
     cdef char[DOUBLE_BYTES_MAX] digits
     cdef size_t size
     cdef const char* text = argument_at(state, 1, digits, &size)
@@ -370,7 +378,7 @@ cdef int _as_argument(State* state) noexcept nogil:
 
 
 cdef int _keep_parts(State* state) noexcept nogil:
-    """Takes what is kept of sandbox.lua, in the order of `Kept`."""
+    """Stores the values that sandbox.lua passes, in the order of `Kept`, in the registry."""
     cdef int what
     for what in range(ERROR_REPLY, WRAPPED - 1, -1):
         host_of(state).kept[what] = lua.ref(state, REGISTRY)

@@ -1,7 +1,7 @@
-"""The memory of a state of Lua: the C library's, with a limit.
+"""The allocator of a Lua state: the C library's, with a limit.
 
-A script makes tables and strings that are garbage when it ends, and Lua frees hundreds of them at a time. Small blocks are kept by
-their size, which Lua tells, for the scripts that follow: that takes a tenth off a short one.
+A script's tables and strings are garbage when it ends, and Lua frees hundreds at a time. Small blocks are
+cached by size, which Lua passes in, for later scripts. That makes a short script a tenth faster.
 """
 
 from libc.stdlib cimport free, realloc
@@ -11,15 +11,15 @@ cdef enum:
     SPARE_BYTES_MAX = 1 << 18
 
 
-cdef struct Heap:  # from the C library, too: it is freed with the last block of its state
+cdef struct Heap:  # also from the C library; freed with the last block of its state
     size_t used_bytes
-    size_t limit_bytes  # 0: none
+    size_t limit_bytes  # 0: no limit
     size_t spare_bytes
-    void* spare[SMALL_BYTES + 1]  # by size: the first block, which begins with the address of the next
+    void* spare[SMALL_BYTES + 1]  # free lists by size; each block starts with the address of the next
 
 
 cdef inline void* reallocate(void* owner, void* block, size_t size, size_t new_size) noexcept nogil:
-    """What lua_setallocf takes."""
+    """The allocation function for lua_setallocf."""
     cdef Heap* heap = <Heap*> owner
     if not new_size:
         if block != NULL:

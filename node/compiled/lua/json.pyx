@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""`cjson`: JSON as scripts of Redis write and read it, with the same options and errors.
+"""`cjson`: JSON encoding and decoding as in Redis scripts, with the same options and errors.
 
 Source: https://kyne.com.au/~mark/software/lua-cjson-manual.html; RFC 8259
 """
@@ -20,9 +20,9 @@ cdef enum:
     PRECISION_MAX = 14
     NUMBER_BYTES_MAX = 32
     ESCAPE_BYTES_MAX = 6
-    PIECE_BYTES = 1024  # of a string, for whose escapes room is made at once
-    EXACT_DIGITS = 15  # of an integer that a double holds
-    AS_NULL = 2  # `encode_invalid_numbers`, beside no and yes
+    PIECE_BYTES = 1024  # strings are escaped in chunks of this size, with one reservation per chunk
+    EXACT_DIGITS = 15  # a double holds any integer of this many digits exactly
+    AS_NULL = 2  # third value of `encode_invalid_numbers`, besides off and on
 
 cdef const char* ARRAY_MARK = b"__is_cjson_array"
 cdef const char* ESCAPED = b'"\\/\b\f\n\r\t'
@@ -30,13 +30,13 @@ cdef const char* ESCAPES = b'"\\/bfnrt'
 
 
 cdef struct Options:
-    bint is_shared  # by all scripts: what one sets holds for its run
+    bint is_shared  # shared by all scripts, so a setting lasts only for the current run
     uint64_t run
     int encode_max_depth, decode_max_depth, precision
     int converts_sparse, sparse_ratio, sparse_safe
     int encodes_invalid, decodes_invalid
-    int marks_arrays  # so that one without elements is written as an array again
-    int keeps_buffer  # without effect
+    int marks_arrays  # so that an empty array is encoded as an array again
+    int keeps_buffer  # has no effect
 
 
 cdef void _set_defaults(Options* options) noexcept nogil:
@@ -62,8 +62,8 @@ cdef struct Job:
     # While reading
     const char* start
     const char* at
-    const char* found  # the name of the token before `at`, or what is wrong with it
-    const char* token  # where that begins
+    const char* found  # the name of the token before `at`, or its error
+    const char* token  # the start of that token
 
 
 cdef void _begin(Job* job, State* state) noexcept nogil:
@@ -93,7 +93,7 @@ cdef void _refuse(Job* job, int place, const char* why) noexcept nogil:
 
 
 cdef void _put_value(Job* job) noexcept nogil:
-    """The one on top of the stack."""
+    """Encodes the value on top of the stack."""
     cdef State* state = job.state
     cdef int kind = lua.type(state, -1)
     if kind == STRING:
@@ -176,7 +176,7 @@ cdef void _put_table(Job* job) noexcept nogil:
 
 
 cdef int _array_length(Job* job) noexcept nogil:
-    """Of the table on top of the stack; -1 when it is written as an object."""
+    """The length of the table on top of the stack; -1 if it is encoded as an object."""
     cdef State* state = job.state
     cdef const Options* options = job.options
     cdef double key, largest = 0, count = 0
@@ -229,9 +229,9 @@ cdef void _put_object(Job* job) noexcept nogil:
     _put(job, c"}")
 
 
-# Reading. A string of Lua ends with a zero byte, which ends the text wherever it stands.
+# Reading. Lua strings are NUL-terminated, and the first NUL byte anywhere ends the text.
 
-cdef enum:  # tokens, beside the punctuation that stands for itself
+cdef enum:  # tokens; punctuation characters are their own tokens
     END = 0
     A_STRING = 1
     A_SCALAR = 2  # a number, true, false or null
@@ -269,7 +269,7 @@ cdef int _wrong(Job* job, const char* what, const char* where) noexcept nogil:
 
 
 cdef int _next_token(Job* job) noexcept nogil:
-    """Pushes the value of a string or a scalar."""
+    """Reads the next token, and pushes its value if it is a string or a scalar."""
     cdef const char* at = job.at
     cdef char first
     while at[0] == c" " or at[0] == c"\n" or at[0] == c"\t" or at[0] == c"\r":
@@ -304,7 +304,7 @@ cdef int _next_token(Job* job) noexcept nogil:
 
 
 cdef bint _is_invalid_number(const char* at) noexcept nogil:
-    """Whether a number begins here that C knows and JSON does not: with a plus or zeros before it, hexadecimal, not finite."""
+    """Whether this number is valid in C but not JSON: leading plus or zeros, hexadecimal, or not finite."""
     if at[0] == c"+":
         return True
     at += at[0] == c"-"
@@ -332,7 +332,7 @@ cdef int _read_number(Job* job) noexcept nogil:
 
 
 cdef int _read_string(Job* job) noexcept nogil:
-    cdef const char* plain = job.at + 1  # since the last escape
+    cdef const char* plain = job.at + 1  # start of the text after the last escape
     cdef const char* at = plain
     cdef Host* host = job.host
     host.text.size = 0
@@ -362,7 +362,7 @@ cdef int _read_string(Job* job) noexcept nogil:
 
 
 cdef int _code_unit(const char* escape) noexcept nogil:
-    """The number of an escape with `u` and four digits; -1 when it is none."""
+    """The value of an escape with `u` and four hex digits; -1 for anything else."""
     cdef int at, unit = 0
     if escape[0] != c"\\" or escape[1] != c"u":
         return -1
@@ -377,7 +377,7 @@ cdef int _code_unit(const char* escape) noexcept nogil:
 
 
 cdef const char* _read_code_point(Job* job, const char* escape) noexcept nogil:
-    """Adds it to the text as UTF-8, and returns where its escapes end; NULL when they are wrong."""
+    """Appends the code point to the text as UTF-8; returns the end of its escapes, or NULL if invalid."""
     cdef int at, size, low, code = _code_unit(escape)
     cdef unsigned char[4] encoded
     if code < 0 or 0xDC00 <= code < 0xE000:
@@ -398,7 +398,7 @@ cdef const char* _read_code_point(Job* job, const char* escape) noexcept nogil:
 
 
 cdef void _read_value(Job* job, int token) noexcept nogil:
-    """Leaves the value that begins with this token on the stack."""
+    """Reads the value that starts with `token` and leaves it on the stack."""
     if token == A_STRING or token == A_SCALAR:
         return
     if token != c"{" and token != c"[":
@@ -455,7 +455,7 @@ cdef void _read_array(Job* job) noexcept nogil:
         token = _next_token(job)
 
 
-# Options: each function sets those that it is given, and returns all that it is for.
+# Options: each function sets the options it is given, and returns all of its options.
 
 
 cdef Options* _options_of(State* state, int most) noexcept nogil:
@@ -532,7 +532,7 @@ cdef int _new(State* state) noexcept nogil:
 
 
 cdef void _define(State* state, Host* host, const char* name, Function function) noexcept nogil:
-    """Gives the table on top of the stack a function that knows the options below it."""
+    """Adds a function to the table on top of the stack, with the options below the table as an upvalue."""
     lua.pushlightuserdata(state, host)
     lua.pushvalue(state, -3)
     lua.pushcclosure(state, function, 2)
@@ -560,6 +560,6 @@ cdef void push_cjson(State* state, Host* host, bint is_shared) noexcept nogil:
     lua.setfield(state, -2, b"null")
     lua.pushstring(state, b"cjson")
     lua.setfield(state, -2, b"_NAME")
-    lua.pushstring(state, b"2.1.0")  # the one whose functions and options these are
+    lua.pushstring(state, b"2.1.0")  # the version whose functions and options we implement
     lua.setfield(state, -2, b"_VERSION")
     lua.replace(state, -2)

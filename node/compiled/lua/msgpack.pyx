@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""`cmsgpack`: MessagePack as scripts of Redis write and read it. A table with the keys 1 to n is an array, any other a map; what
-is nested more than 16 deep becomes nil.
+"""`cmsgpack`: MessagePack encoding and decoding as in Redis scripts.
+
+A table with the keys 1 to n is an array, any other table a map. Tables nested more than 16 deep become nil.
 
 Source: https://github.com/msgpack/msgpack/blob/master/spec.md
 """
@@ -15,9 +16,9 @@ from node.compiled.lua.api cimport (
 
 cdef enum:
     NESTING_MAX = 16
-    ROOM_MAX = 1024  # elements for which a table is made before they are read
+    ROOM_MAX = 1024  # most elements to preallocate before they are read
 
-    # First bytes. Those of a kind stand in a row, each for twice as many bytes as the one before.
+    # Type bytes. Those of one kind are consecutive, each for twice the width of the previous one.
     FIXMAP = 0x80
     FIXARRAY = 0x90
     FIXSTR = 0xA0
@@ -52,7 +53,7 @@ cdef int _pack(State* state) noexcept nogil:
 
 
 cdef void _put(State* state, Host* host, int first, uint64_t number, int size) noexcept nogil:
-    """A byte, and so many of a number, the highest first."""
+    """Writes the byte `first`, then `size` bytes of `number`, big-endian."""
     cdef char* out = more_text(state, host, 1 + size)
     cdef int at
     out[0] = <char> first
@@ -62,12 +63,12 @@ cdef void _put(State* state, Host* host, int first, uint64_t number, int size) n
 
 
 cdef inline int _width(uint64_t number) noexcept nogil:
-    """A number takes 2 ** this bytes."""
+    """The base-2 logarithm of the bytes that `number` needs."""
     return 0 if number < 1 << 8 else 1 if number < 1 << 16 else 2 if number >> 32 == 0 else 3
 
 
 cdef void _put_count(State* state, Host* host, int fixed, int counted, uint64_t count) noexcept nogil:
-    """The head of an array or a map."""
+    """Writes the header of an array or a map."""
     if count < 16:
         _put(state, host, fixed + <int> count, 0, 0)
     elif count < 1 << 16:
@@ -77,7 +78,7 @@ cdef void _put_count(State* state, Host* host, int fixed, int counted, uint64_t 
 
 
 cdef void _put_value(State* state, Host* host, int depth) noexcept nogil:
-    """Takes the one on top of the stack."""
+    """Encodes and pops the value on top of the stack."""
     cdef int kind = lua.type(state, -1)
     cdef const char* text
     cdef size_t size
@@ -170,7 +171,7 @@ cdef uint64_t _take_number(Reader* reader, int size) noexcept nogil:
 
 
 cdef void _read_value(Reader* reader) noexcept nogil:
-    """Pushes the next one."""
+    """Decodes and pushes the next value."""
     cdef int first = _take(reader, 1)[0]
     need_stack(reader.state, 3, b"too many return values at once; use unpack_one or unpack_limit instead.")
     if first < FIXMAP or first >= NEGATIVE_FIXINT:
@@ -238,7 +239,7 @@ cdef void _read_map(Reader* reader, uint64_t count) noexcept nogil:
 
 
 cdef int _unpack_some(State* state, ssize_t limit, ssize_t offset) noexcept nogil:
-    """Returns where the rest begins, -1 without one, and the values. With neither a limit nor an offset: all values, and no more."""
+    """Returns the next offset (-1 at the end) and the values; with no limit or offset, just all values."""
     cdef Host* host = host_of(state)
     cdef Reader reader
     cdef size_t size
@@ -284,7 +285,7 @@ cdef void push_cmsgpack(State* state, Host* host) noexcept nogil:
     define(state, host, b"unpack_limit", _unpack_limit)
     lua.pushstring(state, b"cmsgpack")
     lua.setfield(state, -2, b"_NAME")
-    lua.pushstring(state, b"lua-cmsgpack 0.4.0")  # the one whose functions these are
+    lua.pushstring(state, b"lua-cmsgpack 0.4.0")  # the version whose functions we implement
     lua.setfield(state, -2, b"_VERSION")
     lua.pushstring(state, b"MessagePack for Lua")
     lua.setfield(state, -2, b"_DESCRIPTION")

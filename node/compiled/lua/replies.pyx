@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Replies of commands as values of Lua, and what a script returns as a reply.
+"""Converts command replies to Lua values, and a script's return value to a reply.
 
 Source: https://redis.io/docs/interact/programmability/lua-api/, "Data type conversion"
 """
@@ -15,12 +15,12 @@ from node.compiled.lua.api cimport (
 from node.engine.doubles cimport write_double
 
 cdef enum:
-    DEPTH_MAX = 1000  # of what a script returns
+    DEPTH_MAX = 1000  # nesting limit for a script's return value
     FORMAT_BYTES = 3  # of a verbatim string
 
 
 cdef const char* argument_at(State* state, int place, char* digits, size_t* size) noexcept nogil:
-    """A value of the stack as an argument of a command; NULL for one that is neither a string nor a number."""
+    """Converts a stack value to a command argument; NULL if it is neither a string nor a number."""
     cdef int kind = lua.type(state, place)
     cdef double number
     if kind == STRING:
@@ -42,7 +42,7 @@ cdef inline const char* _line_end(const char* text) noexcept nogil:
 
 
 cdef inline void _begin_field(State* state, Host* host, Kept name) noexcept nogil:
-    """Pushes a table and the name of its one field, whose value `rawset` takes next."""
+    """Pushes a table and the name of its only field; the caller pushes the value and calls `rawset`."""
     lua.createtable(state, 0, 1)
     push_kept(state, host, name)
 
@@ -54,7 +54,7 @@ cdef void push_error(State* state, Host* host, const char* text, size_t size) no
 
 
 cdef const char* push_reply(State* state, Host* host, const char* reply) noexcept nogil:
-    """Makes a value of the reply at `reply`, and returns where that ends."""
+    """Pushes the reply at `reply` as a Lua value, and returns the end of the reply."""
     cdef char kind = reply[0]
     cdef const char* text = reply + 1
     cdef bint is_negative
@@ -85,7 +85,7 @@ cdef const char* push_reply(State* state, Host* host, const char* reply) noexcep
 
 
 cdef const char* _push_other(State* state, Host* host, const char* reply) noexcept nogil:
-    """The same of statuses, errors, and what RESP3 alone has."""
+    """`push_reply` for statuses, errors and RESP3-only types."""
     cdef char kind = reply[0]
     cdef const char* text = reply + 1
     cdef const char* end = _line_end(text)
@@ -112,7 +112,7 @@ cdef const char* _push_other(State* state, Host* host, const char* reply) noexce
 
 
 cdef const char* _push_counted(State* state, Host* host, char kind, int64_t count, const char* text) noexcept nogil:
-    """The same of a verbatim string, a set, a map or attributes, whose content begins at `text`."""
+    """`push_reply` for a verbatim string, set, map or attributes, whose content starts at `text`."""
     cdef int64_t _
     need_stack(state, 8, b"a deep reply")
     _begin_field(state, host, VERBATIM_STRING if kind == c"=" else SET if kind == c"~" else MAP)
@@ -147,12 +147,12 @@ cdef const char* _push_counted(State* state, Host* host, char kind, int64_t coun
 cdef struct Writing:
     State* state
     Host* host
-    size_t end  # of the room for the reply
+    size_t end  # the output offset that the reply may not exceed
     int depth
 
 
 cdef Written write_reply(State* state, Host* host, Request out) noexcept nogil:
-    """Replies with the value on top of the stack. Unless that is WHOLE, a part of it is written."""
+    """Replies with the value on top of the stack. Any result but WHOLE leaves a partial reply."""
     cdef Writing writing
     writing.state, writing.host, writing.end, writing.depth = state, host, out.out_bytes + host.room_bytes, 0
     return _write(&writing, out)
@@ -165,7 +165,7 @@ cdef Written _write(Writing* writing, Request out) noexcept nogil:
     cdef size_t size
     cdef Written written
     if out.out_bytes > writing.end:
-        return TOO_LONG  # a table may stand in itself, and many times in others
+        return TOO_LONG  # a table may contain itself, or appear many times in others
     if kind == STRING:
         text = lua.tolstring(state, -1, &size)
         out.reply_bulk(text, size)
@@ -197,7 +197,7 @@ cdef void _write_boolean(Request out, bint value, bint speaks_resp3) noexcept no
 
 
 cdef Written _write_table(Writing* writing, Request out, int table) noexcept nogil:
-    """Leaves on the stack what it has looked at."""
+    """Writes the table at stack index `table`. Leaves the inspected values on the stack."""
     cdef State* state = writing.state
     cdef Host* host = writing.host
     cdef int name, kind
@@ -218,7 +218,7 @@ cdef Written _write_table(Writing* writing, Request out, int table) noexcept nog
 
 
 cdef void _write_line(State* state, Request out, char kind) noexcept nogil:
-    """The string on top of the stack, with spaces for its line breaks."""
+    """Writes the string on top of the stack, replacing line breaks with spaces."""
     cdef size_t at, size
     cdef const char* text = lua.tolstring(state, -1, &size)
     cdef char* line
@@ -235,7 +235,7 @@ cdef void _write_line(State* state, Request out, char kind) noexcept nogil:
 
 
 cdef bint _write_verbatim(State* state, Request out) noexcept nogil:
-    """False when the table on top of the stack is none."""
+    """Writes the table on top of the stack as a verbatim string; False if it does not describe one."""
     cdef size_t size, format_size
     cdef const char* text
     cdef const char* kind
@@ -260,7 +260,7 @@ cdef bint _write_verbatim(State* state, Request out) noexcept nogil:
 
 
 cdef Written _write_pairs(Writing* writing, Request out, bint is_map) noexcept nogil:
-    """The keys of the table on top of the stack, and of a map the values, too."""
+    """Writes the keys of the table on top of the stack, and for a map also the values."""
     cdef State* state = writing.state
     cdef size_t head = out.out_bytes
     cdef int64_t count = 0
@@ -284,7 +284,7 @@ cdef Written _write_pairs(Writing* writing, Request out, bint is_map) noexcept n
 
 
 cdef Written _write_array(Writing* writing, Request out) noexcept nogil:
-    """The elements of the table on top of the stack, up to the first nil."""
+    """Writes the elements of the table on top of the stack, up to the first nil."""
     cdef State* state = writing.state
     cdef size_t head = out.out_bytes
     cdef int count = 0
