@@ -1,13 +1,13 @@
 """A client's connection: bytes in, requests served, bytes out; never waits.
 
-The reactor calls `readable` and `writable`. Replies gather in `_out` during the turn and leave together at
-its end (`flush`); what the socket does not take stays and is sent when it is writable again. While the
-session is blocked, requests that came behind the blocking one wait here, nothing more is read, and only the
-end of the connection is noticed. A session that may go on is served again when the turn's commands are done
-(`go_on`), never inside the command that set it free.
+The reactor calls `readable` and `writable`. Replies accumulate in `_out` during the turn and are sent
+together at its end (`flush`); what the socket does not accept is sent when it is writable again. While the
+session is blocked, the requests after the blocking one wait here, nothing more is read, and only a hang-up is
+noticed. An unblocked session resumes when the turn's commands are done (`go_on`), never inside the command
+that unblocked it.
 
-Replies to writes may have to wait for replicas (`hold_next`): then the output of the turn is held, and what
-follows stays behind it.
+Replies to writes may have to wait for replicas (`hold_next`). The turn's output is then held, and later
+output queues after it.
 
 The compiled data plane (`node.compiled.serving`) reads and sends for connections that are not `careful`, runs
 what it can, and calls `serve`, `hold`, `feed`, `keep_unsent` and `all_sent` for the rest.
@@ -38,7 +38,7 @@ READ_BIG_BYTES = 1024 * 1024
 SEND_BYTES = 128 * 1024
 JOIN_BYTES = 16 * 1024
 PORTION = 64
-"""Requests that are run before it is asked whether the replies are still within the client's limit."""
+"""The number of requests run between two checks of the client's output limit."""
 LONG_MESSAGE_BYTES = 16 * 1024
 _READING = select.EPOLLIN
 _NOT_READING = select.EPOLLRDHUP
@@ -111,7 +111,7 @@ class Connection:
     session: Session
 
     def __init__(self, sock: Socket | None, host: Host, parser: RequestParser) -> None:
-        """Without a socket it is the model of node.compiled.accepting, whose copies have descriptors."""
+        """Without a socket, this is the template that node.compiled.accepting copies for each descriptor."""
         self._socket = sock
         self.fd = -1 if sock is None else sock.fileno()
         self.parser = parser
@@ -120,24 +120,24 @@ class Connection:
         self._mask = _READING
         self._read_bytes = READ_BYTES
         self._out: list[bytes] = []
-        self._unsent: deque[bytes] = deque()  # what the socket has not taken, before all of _out
+        self._unsent: deque[bytes] = deque()  # output that the socket has not accepted; precedes _out
         self._unsent_bytes = 0
         self._on_sent: list[Callable[[], None]] = []
-        self._writes: list[int] = []  # the places in _out of replies that wait for replicas
-        self._held: deque[HeldReplies] = deque()  # output of earlier turns, before all of _out
+        self._writes: list[int] = []  # indexes in _out of replies that wait for replicas
+        self._held: deque[HeldReplies] = deque()  # held output of earlier turns; precedes _out
         self._queued = False  # whether the reactor knows that there is output
         self._waiting: list[Request] = []
-        self._closing = False  # once the output is sent
+        self._closing = False  # close once the output is sent
         self._soft_since_ms = 0
-        # An unfinished request, or a long transaction, that the compiled data plane has kept.
+        # An incomplete request, or a long transaction, buffered by the compiled data plane.
         self.partial: bytes | bytearray | None = None
-        self.careful = False  # the parser is in the midst of something
-        # Of a socket that speaks TLS, for the compiled data plane.
+        self.careful = False  # the parser is in the middle of a request
+        # The handle of a TLS socket, for the compiled data plane.
         self.ssl_handle = SslHandle(sock.ssl) if isinstance(sock, TlsSocket) else None
 
     @property
     def socket(self) -> Socket:
-        """Made of the descriptor when Python first needs it."""
+        """The socket object, created from the descriptor when Python first needs it."""
         if self._socket is None:
             self._socket = socket(fileno=self.fd)
             self._socket.setblocking(False)
@@ -146,7 +146,7 @@ class Connection:
     # The reactor's side
 
     def readable(self) -> None:
-        if self.session.blocked is not None:  # few send anything meanwhile, so only these pay for it
+        if self.session.blocked is not None:  # few blocked clients send anything, so only they pay for this
             self._watch(_NOT_READING)
             return
         if self.parser.large is not None and self.ssl_handle is None:
@@ -155,7 +155,7 @@ class Connection:
         try:
             data = self.socket.recv(self._read_bytes)
         except BlockingIOError:
-            if self.partial is not None:  # whole requests may be in it
+            if self.partial is not None:  # it may contain complete requests
                 data, self.partial = bytes(self.partial), None
                 self.feed(data)
             return
@@ -168,7 +168,7 @@ class Connection:
         self.received(data)
 
     def _receive_large(self, word: LongWord) -> None:
-        """Takes what the socket has of a long word, and nothing behind it."""
+        """Reads the available bytes of a long argument, and nothing after it."""
         try:
             size = word.receive(self.fd)
         except BlockingIOError:
@@ -184,7 +184,7 @@ class Connection:
         self.feed(b"")
 
     def received(self, data: bytes) -> None:
-        """Takes what the socket had."""
+        """Handles bytes read from the socket."""
         stats = self._stats
         stats.reads_processed += 1
         stats.input_bytes += len(data)
@@ -193,7 +193,7 @@ class Connection:
         self.feed(data)
 
     def feed(self, data: bytes) -> None:
-        """Takes what the client has sent, and serves what is whole of it."""
+        """Parses the client's bytes and serves the complete requests."""
         parser = self.parser
         requests = parser.feed(data)
         if requests:
@@ -201,14 +201,14 @@ class Connection:
             self._stats.requests += len(requests)
             if self._read_bytes == READ_BYTES:
                 self.serve(requests)
-            else:  # the first has come in several pieces
+            else:  # the first request arrived in several pieces
                 self._read_bytes = READ_BYTES
                 with self._host.at_long_request():
                     self.serve(requests)
         else:
-            self.session.last_seen_ms = self._host.now_ms()  # a replica that loads sends empty lines
-            self._read_bytes = READ_BIG_BYTES  # a long request; many short ones would take too long at once
-            # What is left behind a whole request is less than a chunk, and so below any limit.
+            self.session.last_seen_ms = self._host.now_ms()  # a loading replica sends empty lines
+            self._read_bytes = READ_BIG_BYTES  # only for a long request: so many short ones would stall us
+            # The rest after a complete request is less than a chunk, and so below any limit.
             if parser.is_waiting and parser.pending_bytes() > self._host.query_buffer_limit_bytes():
                 self._host.query_limit_exceeded(self.session)
                 self.fail("the query buffer limit was exceeded")
@@ -217,17 +217,17 @@ class Connection:
         self._follow_parser()
 
     def _follow_parser(self) -> None:
-        """The data plane may read on where the parser holds nothing, and send where nothing is held."""
+        """Keeps the data plane away while the parser holds input or replies are held."""
         self.careful = self.parser.is_waiting or bool(self._writes or self._held)
 
     def hold(self, data: bytes) -> None:
-        """Takes what stands behind a request after which `serve` said that no more can be run now."""
+        """Keeps the input that follows a request for which `serve` returned False."""
         if self.session.blocked is not None:
             self._waiting += self.parser.feed(data)
             self._follow_parser()
 
     def serve(self, requests: list[Request]) -> bool:
-        """Runs requests; False when the session waits now, or is about to end."""
+        """Runs requests; False if the session is now blocked or closing."""
         session = self.session
         session.is_plain = False
         if len(requests) <= PORTION:
@@ -244,7 +244,7 @@ class Connection:
         return not session.closing
 
     def _serve_in_portions(self, requests: list[Request]) -> int:
-        """The same of many, as far as the replies stay within the client's limit; how many are done."""
+        """Runs many requests in portions, while the output stays within the limit; returns how many ran."""
         done = 0
         while done < len(requests) and self.is_within_output_limit():
             portion = requests[done : done + PORTION]
@@ -256,26 +256,26 @@ class Connection:
 
     def _protocol_error(self) -> None:
         if self.session.blocked is not None or self._closing or self.fd < 0:
-            return  # earlier requests come first; the error is met again when they are done
+            return  # earlier requests come first; the error is checked again when they are done
         text = self.parser.error or b""
         self._host.protocol_error(self.session, text.decode("utf-8", "backslashreplace"))
         self.send(error(b"ERR " + text))
         self.close(after_output=True)
 
     def hung_up(self) -> bool:
-        """The client is gone. True when others hear nothing of it."""
+        """Closes after the client hung up. True if nobody else needs to be notified."""
         session = self.session
         is_quiet = not session.peculiar and session.tracked is None and session.subscriptions is None
         self.fail("the client closed the connection")
         return is_quiet
 
     def writable(self) -> None:
-        """What gathered in this turn leaves at its end, when the AOF has been written, and not before."""
+        """Flushes, unless this turn has queued output: that must wait until the AOF is written."""
         if not self._queued:
             self.flush()
 
     def flush(self) -> None:
-        """Sends what is there as far as the socket takes it."""
+        """Sends as much pending output as the socket accepts."""
         self._queued = False
         out = self._out
         if self._writes or self._held:
@@ -302,12 +302,12 @@ class Connection:
             self.keep_unsent(data, sent)
 
     def _hold(self) -> None:
-        """Takes from the output what must wait for replicas, and what stands behind that."""
+        """Holds back the output that must wait for replicas, and all output after it."""
         held, out = self._held, self._out
         if out:
             count = len(out)
             replies = HeldReplies(out.copy(), [at for at in self._writes if at < count], self._let_go)
-            self._writes = [at - count for at in self._writes if at >= count]  # of who is blocked
+            self._writes = [at - count for at in self._writes if at >= count]  # a blocked client's reply
             out.clear()
             held.append(replies)
             if replies.writes:
@@ -319,15 +319,15 @@ class Connection:
         self._follow_parser()
 
     def _let_go(self) -> None:
-        """Something that was held may leave."""
+        """Schedules a flush, because held output was released."""
         if not self._queued and self.fd >= 0:
             self._queued = True
             self._host.has_output(self)
 
     def keep_unsent(self, data: bytes, start: int, begun_bytes: int = 0) -> None:
-        """The socket took `data` up to `start`, and must be watched for the rest.
+        """Keeps `data` from `start` on, which the socket did not accept, and waits until it is writable.
 
-        With TLS, `begun_bytes` of that are encrypted already.
+        With TLS, the first `begun_bytes` of that rest are already encrypted.
         """
         if begun_bytes:
             assert isinstance(self.socket, TlsSocket)
@@ -337,7 +337,7 @@ class Connection:
         self.check_output_limit()
 
     def _send(self, data: bytes, *flags: int) -> int:
-        """How much the socket took; -1 when the connection is gone."""
+        """How many bytes the socket accepted; -1 if the connection is gone."""
         try:
             sent = self.socket.send(data, *flags)
         except BlockingIOError:
@@ -350,8 +350,9 @@ class Connection:
         return sent
 
     def _keep(self, data: bytes, start: int = 0) -> None:
-        """Queues what must wait for the socket, `data` from `start` on, in pieces that are neither tiny nor
-        huge: a client that reads slowly must not cost a copy of all that waits each time it reads a little.
+        """Queues `data` from `start` on for the socket, in pieces that are neither tiny nor huge.
+
+        Otherwise each small read by a slow client would cost a copy of all pending output.
         """
         unsent = self._unsent
         size = len(data) - start
@@ -377,7 +378,7 @@ class Connection:
         self.all_sent()
 
     def all_sent(self) -> None:
-        """Nothing waits for the socket any more."""
+        """Called when the socket has accepted all pending output."""
         self._soft_since_ms = 0
         if self._closing and not self._held:
             self.fail("closed after the last reply")
@@ -389,7 +390,7 @@ class Connection:
                 callback()
 
     def check_output_limit(self) -> None:
-        """Also called by the cron: a client that reads nothing is told of by no event."""
+        """Also called by the cron, because a client that never reads causes no event."""
         size = self.output_bytes()
         if not size:
             self._soft_since_ms = 0
@@ -406,7 +407,7 @@ class Connection:
             self._soft_since_ms = 0
 
     def is_within_output_limit(self) -> bool:
-        """Whether the client may go on: who reads too little is closed before its replies fill memory."""
+        """Whether the client may continue. A slow reader is closed before its replies fill memory."""
         if self.fd >= 0:
             self.check_output_limit()
         return self.fd >= 0 and not self.session.closing
@@ -462,7 +463,7 @@ class Connection:
 
     def send_now(self) -> None:
         if self.fd >= 0 and isinstance(self.socket, socket) and self.socket.family != AF_UNIX:
-            self.socket.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)  # whoever sets it anew wants what waits to go
+            self.socket.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)  # setting it again flushes pending output
 
     def hold_next(self) -> None:
         self._writes.append(len(self._out))
@@ -496,7 +497,7 @@ class Connection:
         self._host.may_go_on(self)
 
     def go_on(self) -> None:
-        """Serves what waited while the session was blocked; called when no command is running."""
+        """Serves the input that waited while the session was blocked. Called when no command is running."""
         if self.fd < 0 or self._closing or self.session.blocked is not None:
             return
         waiting, self._waiting = self._waiting, []
@@ -505,7 +506,7 @@ class Connection:
         if waiting:
             self.serve(waiting)
         if self.partial is not None and self.session.blocked is None and not self._closing and self.fd >= 0:
-            # Whole requests may be in it, of which no event tells any more.
+            # It may contain complete requests, and no further event will announce them.
             data, self.partial = bytes(self.partial), None
             self.feed(data)
         if self.parser.error is not None:
@@ -522,7 +523,7 @@ class Connection:
 
     def output_bytes(self) -> int:
         if not (self._out or self._unsent or self._held):
-            return 0  # of most clients, each of whom is asked every second
+            return 0  # the usual case, and every client is checked each second
         held = sum(len(piece) for replies in self._held for piece in replies.pieces)
         return self._unsent_bytes + held + sum(map(len, self._out))
 

@@ -1,12 +1,12 @@
-"""Background work: expired keys and fields, what is left of emptied databases, rates, idle clients.
+"""Background work: expiring keys and fields, freeing flushed databases, rates, idle clients.
 
-A round of active expiry takes at most `expire_slice_s`, and what is left waits for the next round, so a
-million keys that end together delay nobody. When nothing is left the next is due when the next key is, but
-keys that expire one after the other are gathered for 50 ms. So on an idle server a key is gone within 100 ms
-of its time.
+A round of active expiry takes at most `expire_slice_s` and leaves the rest to the next round, so a million
+keys that expire together delay nobody. When nothing is left, the next round is due when the next key is, but
+keys that expire in quick succession are batched for 50 ms. So an idle server removes a key within 100 ms of
+its deadline.
 
-All else is done ten times a second while something happens, and once a second while nothing does. To wake a
-task costs more than most rounds, so while clients keep asking the reactor does them (`keep_up`).
+Everything else runs ten times a second while the node is active, and once a second while it is idle. Waking
+a task costs more than most rounds, so the reactor runs them while clients keep it busy (`keep_up`).
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ EFFORT_SLICE_S = 0.0005  # what each further step of active-expire-effort adds
 EXPIRE_BATCH = 32
 EXPIRE_PAUSE_MS = 4
 EXPIRE_GATHER_MS = 50
-EARLY = 0.25  # of a round: so much sooner the reactor may do it
+EARLY = 0.25  # the reactor may run a round early by this fraction of the period
 
 
 class Cron:
-    """A round is every `round_ms` while something happens, else every second. Expired keys wait for none."""
+    """Runs a round every `round_ms` while active, else every second. Expiry does not wait for a round."""
 
     def __init__(
         self,
@@ -56,11 +56,11 @@ class Cron:
         self.round_ms = ROUND_MS
         self.expire_slice_s = SLICE_S
         self.paused = False  # by DEBUG PAUSE-CRON
-        self.on_expired: list[Callable[[float], None]] = []  # told how long each round took, in milliseconds
+        self.on_expired: list[Callable[[float], None]] = []  # called with each round's time in milliseconds
         self.every_round: list[Callable[[], None]] = []
         self.every_second: list[Callable[[], None]] = []
-        self.due_in_s: list[Callable[[], float]] = []  # when parts need a round, though nothing happens
-        self._gather_until_ms = 0  # the task is woken no sooner for keys
+        self.due_in_s: list[Callable[[], float]] = []  # how soon each part needs a round, even when idle
+        self._gather_until_ms = 0  # expiring keys do not wake the task before this
         # Times of trio's clock
         self._next_round_s = 0.0
         self._next_second_s = 0.0
@@ -68,11 +68,11 @@ class Cron:
         self._sleep: trio.CancelScope | None = None
 
     def follow_effort(self, effort: int) -> None:
-        """active-expire-effort, 1 to 10: how much of the time a pile of expired keys may take."""
+        """Applies active-expire-effort (1 to 10), which sets how much time a backlog of expiry may take."""
         self.expire_slice_s = SLICE_S + (effort - 1) * EFFORT_SLICE_S
 
     def stir(self) -> None:
-        """Something happens: the next round is not put off any longer."""
+        """Reports activity, so that the next round is no longer postponed."""
         if self._rests:
             self._rests = False
             self._next_round_s = min(self._next_round_s, trio.current_time() + self.round_ms / 1000)
@@ -80,7 +80,7 @@ class Cron:
                 self._sleep.deadline = min(self._sleep.deadline, self._next_round_s)
 
     def keep_up(self) -> None:
-        """Does a round that is nearly due, in place of the task. For a turn that will be settled."""
+        """Runs a nearly due round instead of the task. Call it only in a turn that will be settled."""
         if self._sleep is None or self.paused:
             return
         if trio.current_time() >= self._next_round_s - EARLY * self.round_ms / 1000:
@@ -105,7 +105,7 @@ class Cron:
                 self._sleep = None
 
     def _work(self, is_round: bool) -> bool:
-        """Whether some is left."""
+        """Does one slice of work; True if more is left."""
         start_s = time.monotonic()
         more = self.expire(self.expire_slice_s)
         took_ms = (time.monotonic() - start_s) * 1000
@@ -157,7 +157,7 @@ class Cron:
         return more
 
     def _expired(self) -> tuple[int, int]:
-        """How many keys and fields have expired so far, in whatever way."""
+        """How many keys and fields have expired so far, actively or lazily."""
         databases = self._databases
         return sum([d.expired_total for d in databases]), sum([d.expired_fields_total for d in databases])
 

@@ -1,4 +1,4 @@
-"""The data plane of a node, put together: see node/compiled."""
+"""Assembles a node's data plane: see node/compiled."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ accepting.learn(Connection, Session, Call, Stats)
 
 
 def make_io_threads(config: Config, epoll: int) -> IoThreads | None:
-    """The main thread is one of those that are asked for. `epoll` is the reactor's."""
+    """Creates the I/O threads; `io-threads` counts the main thread too. `epoll` is the reactor's."""
     if config[IO_THREADS] == 1:
         return None
     threads = io_threads.IoThreads(config[IO_THREADS] - 1, epoll)
@@ -79,8 +79,8 @@ def make_plane(
     info: Info,
     blocking: Blocking,
 ) -> Plane:
-    """`encoded` has the sinks that also take a client's own bytes; `with_output` is the reactor's;
-    `units` gives the dispatcher; there are no `subscriptions` where PUBLISH means something else.
+    """`encoded` has the sinks that also accept a client's raw bytes; `with_output` is the reactor's; `units`
+    returns the dispatcher. `subscriptions` is None where PUBLISH means something else.
     """
     made, within = (
         plane.Plane(
@@ -112,5 +112,5 @@ def make_plane(
 
 
 def make_calls(of_clients: Plane) -> Calls:
-    """For scripts; `of_clients` is what `make_plane` gave."""
+    """Creates the script runner; `of_clients` is the result of `make_plane`."""
     return scripts.Calls(of_clients)

@@ -1,11 +1,11 @@
-"""Requests → replies: the way of every command that the compiled data plane leaves to Python.
+"""Requests → replies: the path of every command that the compiled data plane leaves to Python.
 
-`serve` runs requests in order, each by `execute`: all gates are asked in Redis's order (`_execute_gated`),
-the handler runs, and what it changed is applied (`run`). Requests that no gate would stop are recognised
-before (`_ungated`): a command of one key from a session without peculiarities, on a node without troubles.
-Which commands these are is a table prepared for the node's condition (`node.base.guards`).
+`serve` runs requests in order, each with `execute`: the gates are checked in Redis's order
+(`_execute_gated`), the handler runs, and its changes are applied (`run`). Requests that no gate would stop
+skip the gates (`_ungated`): single-key commands from an ordinary session on a healthy node. These commands
+come from a table prepared for the node's current conditions (`node.base.guards`).
 
-Source: the Redis cluster specification, "MOVED redirection"; the texts of errors are those of Redis 7.2.
+Source: the Redis cluster specification, "MOVED redirection"; the error messages are those of Redis 7.2.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from node.compiled.plane import Plane
 
 _HTTP = frozenset((b"POST", b"HOST:"))
-"""Words that a browser sends which was tricked into talking to a server that takes lines for commands."""
+"""What a browser sends when it is tricked into talking to a server that accepts inline commands."""
 
 _ABORTED = b"EXECABORT Transaction discarded because of: "
 _REDIRECTS = (b"-MOVED ", b"-ASK ", b"-TRYAGAIN ", b"-CROSSSLOT ", b"-CLUSTERDOWN ", b"-REDIRECT")
@@ -45,22 +45,22 @@ Gate = Callable[[Session, Command, list[bytes]], bytes | Block | None]
 """None lets the request pass; bytes are its error reply; a Block makes it wait and run again."""
 
 Monitor = Callable[[Session, Command, list[bytes]], None]
-"""Told each command that ran."""
+"""Called with each command that ran."""
 
 RunCommand = Callable[[Session, Command, list[bytes]], bytes | Block]
 
 Runner = Callable[[Session, Command, list[bytes]], bytes | None]
-"""Runs a command that has passed the gates; None when the reply does not come now."""
+"""Runs a command that has passed the gates; None if there is no reply now."""
 
 
 class DispatchDeps(NamedTuple):
     """What running requests needs of the rest of the node."""
 
-    gates: list[Gate]  # asked in order on the full path
+    gates: list[Gate]  # checked in order on the full path
     discard: Callable[[Session], None]  # ends a session's transaction
-    on_queue: Callable[[Session], None]  # looks at how much a session has queued
-    on_read: Monitor  # told what a tracking session has run
-    end_caching: Callable[[Session], None]  # a command is over which CLIENT CACHING held for
+    on_queue: Callable[[Session], None]  # checks how much a session has queued
+    on_read: Monitor  # called with each command that a tracking session has run
+    end_caching: Callable[[Session], None]  # called after the command that CLIENT CACHING applied to
     script_as_seen: Callable[[Command, list[bytes]], Command]  # with the flags that its script declares
     on_http: Callable[[Session], None]  # a browser was tricked into talking to us
 
@@ -85,10 +85,10 @@ class Dispatcher:
     ) -> None:
         self.table = table
         self._plane = plane
-        self._stream_plane: Plane | None = None  # once a primary is followed
+        self._stream_plane: Plane | None = None  # created once the node replicates from a primary
         self._block = block
         self.gates = deps.gates
-        self.runner: Runner = self.run  # of the full path; something around it while more is to be known
+        self.runner: Runner = self.run  # for the full path; wrapped while more must be recorded
         self.discard = deps.discard
         self.on_queue = deps.on_queue
         self.on_read = deps.on_read
@@ -104,8 +104,8 @@ class Dispatcher:
         self._timing = timing
         self._look = closer_look
         closer_look.on_change.append(self._choose_fast)
-        self.monitor: Monitor | None = None  # while somebody monitors, and nothing goes fast then
-        self.run_command: RunCommand | None = None  # in place of a command's own `run`: see importing.py
+        self.monitor: Monitor | None = None  # set while a client monitors; the fast path is off then
+        self.run_command: RunCommand | None = None  # replaces a command's own `run`: see importing.py
         self._fast: dict[bytes, Command] = {}
         self._fast_ungated: dict[bytes, Command] = {}
         guards.on_change.append(self._choose)
@@ -113,7 +113,7 @@ class Dispatcher:
         self._choose()
 
     def _choose(self) -> None:
-        """What may go fast, in Python and in the compiled part."""
+        """Recomputes which commands take the fast path, in Python and in compiled code."""
         self._choose_fast()
         reads, writes = not self._guards.everything, not self._guards.held
         natives.follow(self._plane, self.table.commands, reads, writes, self.table.by_slot)
@@ -122,7 +122,7 @@ class Dispatcher:
 
     def _choose_fast(self) -> None:
         self._fast_ungated = {} if self._guards.held else self.table.fast_ungated
-        if self._guards.everything or self._look.costs is not None:  # of each call the time is wanted
+        if self._guards.everything or self._look.costs is not None:  # each call must be timed
             self._fast = {}
         elif self._guards.writes_only:
             self._fast = self.table.fast_reads
@@ -132,7 +132,7 @@ class Dispatcher:
     def serve(self, session: Session, requests: list[list[bytes]], out: list[bytes]) -> int:
         """Runs requests in order, appending replies to `out`; returns how many are done.
 
-        Fewer than there are means that the session is blocked or closing; the rest is to wait.
+        A smaller count means that the session is blocked or closing; the remaining requests must wait.
         """
         pushes = self._pushes
         pushes.current, held = session, pushes.held
@@ -148,7 +148,7 @@ class Dispatcher:
                 out.append(reply)
             if session.tracked is not None and session.tracked.caching:
                 self.end_caching(session)
-            if held:  # it stands behind this reply, and before the next
+            if held:  # these pushes go after this reply and before the next
                 out += held
                 held.clear()
             if session.blocked is not None:
@@ -171,7 +171,7 @@ class Dispatcher:
         return self.runner(session, command, argv)
 
     def _ungated(self, session: Session, argv: list[bytes]) -> Command | None:
-        """The command of a request that has nothing to ask of any gate now; None: ask them."""
+        """The request's command if it needs no gate now; None if the gates must be checked."""
         name, words = argv[0], len(argv)
         command = self._fast_for(session).get(name)
         if command is not None:
@@ -189,7 +189,7 @@ class Dispatcher:
         return command if fits else None
 
     def _fast_for(self, session: Session) -> dict[bytes, Command]:
-        """The commands of one key whose requests need no gate now, of this session."""
+        """The single-key commands that this session may run without gates now."""
         if not session.guarded:
             return self._fast
         if session.peculiar or session.follows_reads or session.rights is None:
@@ -244,8 +244,9 @@ class Dispatcher:
         return session.admitted(QUEUED)
 
     def _finds_slot(self, session: Session, argv: list[bytes]) -> bool:
-        """Whether a request to run a script has one key that is served here, or none on a node without
-        slots; nothing else is left to ask then, as on the fast path.
+        """Whether a script request has one key that is served here, or no keys outside a cluster.
+
+        As on the fast path, nothing else needs checking then.
         """
         count = argv[2] if len(argv) > 2 else b""
         if count == b"0":
@@ -257,7 +258,7 @@ class Dispatcher:
         return bool(call.served[slot])
 
     def _turned_away(self, session: Session, argv: list[bytes], reply: bytes) -> bytes:
-        """The reply to a request that may not run: its transaction is broken, and EXEC's is over."""
+        """The reply to a rejected request. Marks its transaction as broken, or discards it for EXEC."""
         if argv[0].upper() == b"EXEC":
             self.discard(session)
             if not reply.startswith(_REDIRECTS):
@@ -267,7 +268,7 @@ class Dispatcher:
         return self._count(reply)
 
     def resolve(self, argv: list[bytes]) -> tuple[Command | None, bytes]:
-        """The command (or subcommand) a request means, else None and the error reply."""
+        """Looks up a request's command or subcommand; on failure, returns None and the error reply."""
         command = self.table.lookup(argv[0])
         if command is None:
             return None, _unknown_command(argv)
@@ -283,7 +284,7 @@ class Dispatcher:
         return command, b""
 
     def run(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
-        """Runs a command that may run, and applies what it changed."""
+        """Runs a command that has passed the gates, and applies its changes."""
         reply = self._run_alone(session, command, argv)
         changes = self._changes
         if changes.log:
@@ -298,9 +299,9 @@ class Dispatcher:
         return session.admitted(reply)
 
     def obey(self, session: Session, data: bytes, end_s: float) -> tuple[int, bool]:
-        """Runs the commands that the primary's `data` begins with, as far as they are compiled, until
-        `end_s`; returns how many bytes they take, and whether the beginning of a command is all that is
-        left.
+        """Runs compiled commands from the start of the primary's `data`, until `end_s`.
+
+        Returns the bytes consumed, and whether only an incomplete command remains.
         """
         peculiar = session.queue is not None or session.taken is not None
         if self.monitor is not None or peculiar:
@@ -314,7 +315,7 @@ class Dispatcher:
 
     @contextmanager
     def unit(self, session: Session) -> Iterator[None]:
-        """What `session` runs inside is one unit."""
+        """Makes everything that `session` runs in this context one unit."""
         denied = self.begin_unit(session)
         try:
             yield
@@ -333,7 +334,7 @@ class Dispatcher:
         self._after.end_unit()
 
     def run_within(self, session: Session, command: Command, argv: list[bytes], slot: int) -> bytes:
-        """Runs a command inside of a unit, and applies what it changed; its reply."""
+        """Runs a command inside a unit and applies its changes; returns the reply."""
         call = session.call
         call.slot = slot
         reply = self._run_alone(session, command, argv)
@@ -348,7 +349,7 @@ class Dispatcher:
         return reply
 
     def _run_alone(self, session: Session, command: Command, argv: list[bytes]) -> bytes | Block:
-        """Runs a command, times it, and tells whoever monitors: of a script before, of all else behind it."""
+        """Runs and times a command. Monitors are notified before a script, and after any other command."""
         monitor = self.monitor
         if monitor is not None and command.runs_script:
             monitor(session, command, argv)
@@ -386,7 +387,7 @@ class Dispatcher:
 
 
 def _ask_again(session: Session, asking: bool) -> None:
-    """ASKING holds for a command that will be run again, too."""
+    """Keeps ASKING in effect for a command that will be retried."""
     if asking and session.blocked is not None and session.blocked.retry:
         session.asking = True
         session.update_guard()

@@ -1,7 +1,6 @@
-"""What a request must pass on the full path, in Redis's order. A gate lets it pass, refuses it, or makes it
-wait.
+"""The checks on the full path, in Redis's order. A gate passes a request, refuses it, or makes it wait.
 
-Source: the order of checks is that of Redis's command processing; the texts are those of Redis 7.2.
+Source: the order of checks is that of Redis's command processing; the messages are those of Redis 7.2.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ MISCONF = (
 LOADING = b"-LOADING Shoal is loading the dataset in memory\r\n"
 
 Route = Callable[[Session, Command, list[bytes], int, list[bytes], bool], bytes | None]
-"""Session, command, words, slot, keys, asking → None when the slot is served here, else redirect or error."""
+"""(session, command, argv, slot, keys, asking) → None if the slot is served here, else redirect or error."""
 
 _IN_SUBSCRIBER_MODE = frozenset(
     (
@@ -44,7 +43,7 @@ _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
 
 
 def authentication(acl: Acl) -> Gate:
-    """Lets only those pass that have logged in, where a password is set."""
+    """Refuses unauthenticated clients when a password is set."""
 
     def gate(session: Session, command: Command, _argv: list[bytes]) -> bytes | None:
         if session.authenticated or command.flags & Flag.NO_AUTH or not acl.required:
@@ -79,14 +78,14 @@ def routing(route: Route | None) -> Gate:
     def gate(session: Session, command: Command, argv: list[bytes]) -> bytes | None:
         asking = session.asking
         if asking and session.queue is None and command.name != b"MULTI":
-            session.asking = False  # it holds for one command, or for one transaction
+            session.asking = False  # it applies to one command or one transaction
             session.update_guard()
         if not command.has_keys:
             return None
         try:
             keys = [argv[position] for position, _ in command.keys_of(argv)]
         except ValueError:
-            return None  # the handler has the words for what is wrong with the request
+            return None  # the handler reports the malformed request
         if not keys:
             return None
         slot = session.call.slot = key_slot(keys[0])
@@ -100,9 +99,10 @@ def routing(route: Route | None) -> Gate:
 
 
 def redirecting(clients: Clients, guards: Guards, primary: Callable[[], tuple[str, int] | None]) -> Gate:
-    """Outside of clusters: sends clients that can follow (CLIENT CAPA redirect) from a replica to `primary`,
-    with what they want to write, and to read unless they said READONLY. While the node is paused, as it is
-    when it becomes a replica by FAILOVER, they wait: they would be sent back and forth.
+    """Outside a cluster: redirects clients with CLIENT CAPA redirect from a replica to `primary`.
+
+    Writes are always redirected, and reads unless the client sent READONLY. While the node is paused, as when
+    FAILOVER makes it a replica, these clients wait: otherwise they would be redirected back and forth.
     """
 
     def gate(session: Session, command: Command, _argv: list[bytes]) -> bytes | Block | None:
@@ -132,7 +132,7 @@ def subscriber_mode(session: Session, command: Command, _argv: list[bytes]) -> b
 
 
 def monitoring(session: Session, command: Command, _argv: list[bytes]) -> bytes | None:
-    """Refuses what touches keys to a client that monitors; EXEC's requests were asked one by one."""
+    """Refuses keyspace access to a MONITOR client. EXEC passes: its requests were checked one by one."""
     if session.monitors and command.flags & (_MAY_WRITE | Flag.READONLY) and command.name != b"EXEC":
         return b"-ERR Replica can't interact with the keyspace\r\n"
     return None
@@ -165,7 +165,7 @@ def conditions(guards: Guards) -> Gate:
 
 
 def busy(guards: Guards, text: Callable[[], bytes]) -> Gate:
-    """Refuses all but a few requests while a script runs for long; `text` is what it is called."""
+    """Refuses all but a few commands during a long-running script; `text` returns the error message."""
 
     def gate(_session: Session, command: Command, _argv: list[bytes]) -> bytes | None:
         if Guard.BUSY not in guards or command.flags & Flag.ALLOW_BUSY:
@@ -176,7 +176,7 @@ def busy(guards: Guards, text: Callable[[], bytes]) -> Gate:
 
 
 def in_flight(flight: KeysInFlight) -> Gate:
-    """Makes requests wait that would write keys which are being moved to another server."""
+    """Delays requests that would write keys being migrated to another server."""
 
     def gate(session: Session, command: Command, argv: list[bytes]) -> Block | None:
         if not len(flight) or session.from_primary or (session.queue is not None and command.name != b"EXEC"):
@@ -187,7 +187,7 @@ def in_flight(flight: KeysInFlight) -> Gate:
 
 
 def writable_file(guards: Guards, failure: Callable[[], str]) -> Gate:
-    """Refuses writes while the append-only file cannot be written; PING tells it to those who only ask."""
+    """Refuses writes while the append-only file is unwritable, and PING so that health checks notice."""
 
     def gate(session: Session, command: Command, _argv: list[bytes]) -> bytes | None:
         if Guard.APPEND_ONLY not in guards or session.from_primary:

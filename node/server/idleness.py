@@ -1,8 +1,8 @@
-"""How long trio has nothing to do: whoever waits for descriptors of his own meanwhile spares its loop.
+"""How long trio will be idle, so that the reactor can wait in its place and skip trio's loop.
 
-Which tasks may run is noted as trio tells it, since those that woke up together with the one that asks stand
-in no queue any more. When the next deadline is, trio offers only together with statistics that take longer
-than its loop. Where it keeps what is read here elsewhere, it is never idle.
+Runnable tasks are tracked through trio's instrumentation, because tasks woken together with the caller are no
+longer in any queue. Trio exposes its next deadline only with statistics that cost more than its loop, so this
+module reads its internals. If a trio version keeps them elsewhere, it is never reported as idle.
 """
 
 from __future__ import annotations
@@ -13,8 +13,10 @@ import trio
 
 
 class Idleness(trio.abc.Instrument):
-    """Of the trio that runs here. `descriptor` is its own epoll, readable when a task has what it waits for,
-    or another thread or a signal wants something; -1 where that is not known.
+    """Observes the current trio run.
+
+    `descriptor` is trio's epoll, or -1 if unknown. It is readable when a task's I/O is ready, or when another
+    thread or a signal needs attention.
     """
 
     def __init__(self) -> None:
@@ -25,7 +27,7 @@ class Idleness(trio.abc.Instrument):
     async def begin(self) -> None:
         """To be called in a task, once."""
         trio.lowlevel.add_instrument(self)
-        for _ in range(2):  # all that might run before have run then
+        for _ in range(2):  # by then, all tasks that were already runnable have run
             await trio.lowlevel.checkpoint()
         try:
             self._runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
@@ -41,7 +43,7 @@ class Idleness(trio.abc.Instrument):
         self._runnable.discard(task)
 
     def seconds(self) -> float:
-        """Until trio has to do something for which its descriptor does not become readable."""
+        """The time until trio has work that its descriptor does not signal."""
         runner = self._runner
         if self._runnable or runner is None or runner.waiting_for_idle:
             return 0

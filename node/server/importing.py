@@ -1,11 +1,10 @@
-"""import-mode: data are being copied here from another server, which decides when keys expire.
+"""import-mode: data is being copied here from another server, which decides when keys expire.
 
-Meanwhile no key is removed because its time is over, nor evicted. Clients do not see such keys, as on a
-replica; one that writes to such a key finds it gone, and then it is. The client that copies (CLIENT
-IMPORT-SOURCE) sees all keys: what it sends belongs to them as the other server has them. When the mode ends,
-keys expire again.
+In this mode, keys are neither expired nor evicted. As on a replica, clients do not see expired keys; a write
+to such a key finds it missing and removes it. The copying client (CLIENT IMPORT-SOURCE) sees all keys,
+because its commands apply to the keys as the other server has them. When the mode ends, keys expire again.
 
-Writes take the dispatcher's full path, which runs commands through `run` as long as the mode lasts.
+While the mode lasts, writes take the dispatcher's full path, which runs commands through `run`.
 
 Source: valkey.conf, "import-mode"; https://valkey.io/commands/client-import-source/
 """
@@ -24,8 +23,8 @@ from node.session.session import Block, Session
 
 
 class Importing:
-    """Follows the directive. `keys_expire` is whether keys expire here outside of the mode; `choose_expiry`
-    is called when it has begun or ended.
+    """Follows the directive. `keys_expire` says whether keys expire here outside the mode; `choose_expiry` is
+    called when the mode starts or ends.
     """
 
     def __init__(
@@ -53,7 +52,7 @@ class Importing:
         self._guards.set(Guard.IMPORTING, is_on)
 
     def run(self, session: Session, command: Command, argv: list[bytes]) -> bytes | Block:
-        """Runs a command as its client is to see keys whose time is over."""
+        """Runs a command with the view of expired keys that its client should have."""
         reply: bytes | Block
         policy = self._policy
         if session.imports and not policy.obeys:

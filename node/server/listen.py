@@ -1,4 +1,4 @@
-"""Listening sockets: binding, accepting, and what a connection meets before its first request.
+"""Listening sockets: binding, accepting, and the checks before a connection's first request.
 
 Source: redis.conf's chapters on bind, protected-mode, maxclients, unixsocket and tcp-keepalive.
 """
@@ -34,7 +34,7 @@ _NO_SUCH_ADDRESS = frozenset(
     )
 )
 _OUT_OF_DESCRIPTORS = frozenset((errno.EMFILE, errno.ENFILE))
-_KEEPIDLE_MAX_S = 32767  # Linux takes no longer one
+_KEEPIDLE_MAX_S = 32767  # the maximum on Linux
 _NOT_BLOCKING = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
 
 
@@ -89,8 +89,9 @@ def _tcp_listener(address: str, port: int, backlog: int) -> socket.socket:
 
 
 def unix_listener(path: str, mode: int, group: str, backlog: int) -> socket.socket:
-    """A listening unix socket. The file that a process left there is replaced, not that of one that listens,
-    nor any other file. Raises ListenError.
+    """A listening unix socket. Raises ListenError.
+
+    Replaces a stale socket file, but not one that a process listens on, nor any other file.
     """
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -109,7 +110,7 @@ def unix_listener(path: str, mode: int, group: str, backlog: int) -> socket.sock
 
 
 def _remove_stale(path: str) -> None:
-    """Raises OSError when the file is somebody's."""
+    """Removes a stale socket file. Raises OSError if the file is in use or not a socket."""
     try:
         is_socket = stat.S_ISSOCK(os.stat(path).st_mode)
     except FileNotFoundError:
@@ -117,7 +118,7 @@ def _remove_stale(path: str) -> None:
     if not is_socket:
         raise OSError(errno.EEXIST, "there is a file of that name, which is not a socket")
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
-        probe.setblocking(False)  # who listens and is busy has no place for us, which is an answer as well
+        probe.setblocking(False)  # a busy listener's backlog may be full, which also shows that it is alive
         if probe.connect_ex(path) != errno.ECONNREFUSED:
             raise OSError(errno.EADDRINUSE, "another process listens there")
     os.unlink(path)
@@ -131,11 +132,10 @@ def _group_id(name: str) -> int:
 
 
 class Listener:
-    """A listening socket as the reactor sees it; `accepted` takes each new connection that no
-    `entrance` admits.
+    """A listening socket as the reactor sees it; `accepted` gets each connection that `entrance` does not.
 
-    `accepts_per_turn` tells how many are taken in one turn. A descriptor is held in reserve: when the process
-    has no other left, it serves to take a connection and end it, which would otherwise keep the listener
+    `accepts_per_turn` limits the connections accepted in one turn. One descriptor is held in reserve. When
+    the process runs out, it is used to accept and close a connection that would otherwise keep the listener
     ready and the loop busy.
     """
 
@@ -161,7 +161,7 @@ class Listener:
         os.close(self._reserve)
 
     def readable(self) -> bool:
-        """Takes new connections. Nothing else is due because of them."""
+        """Accepts new connections. They leave nothing to settle."""
         try:
             accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._entrance, self._take)
         except OSError as failed:
@@ -191,7 +191,7 @@ class Listener:
 
 
 def _only_address(listener: socket.socket) -> bytes | None:
-    """That of all its connections, as clients are shown it; None when it listens on every interface."""
+    """The local address of all its connections, as shown to clients; None if bound to all interfaces."""
     if listener.family == socket.AF_UNIX:
         return f"{listener.getsockname()}:0".encode()
     host, port, *_ = listener.getsockname()
@@ -201,8 +201,9 @@ def _only_address(listener: socket.socket) -> bytes | None:
 
 
 def set_tcp_options(listener: socket.socket, keepalive_s: int) -> None:
-    """For connections that are accepted from here on, which have the options of their listener: no delay, and
-    with a period keepalive probes, which notice a dead peer after about twice that.
+    """Sets the options that future connections inherit from the listener.
+
+    These are TCP_NODELAY and, if `keepalive_s` is set, probes that detect a dead peer after about twice that.
     """
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, bool(keepalive_s))

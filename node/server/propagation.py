@@ -1,13 +1,13 @@
-"""What follows a command that changed something, in one order: tell replicas and the AOF, then whoever
-watches keys, then serve who waits for them.
+"""The steps after a command that changed something, always in this order: propagate to replicas and the AOF,
+notify the watchers of keys, then serve the clients blocked on them.
 
-Each step is a list of callables that services hang in (`node/app/node.py`); an empty list costs nothing, and
-a command that changed nothing never comes here.
+Each step is a list of callables that services register (`node/app/node.py`). An empty list costs nothing, and
+a command that changed nothing never gets here.
 
-Several commands may be one *unit* (EXEC, a script): watchers see each change at once, but those who wait are
-served when the unit ends, and what is to be told gathers until then. Several commands are told between MULTI
-and EXEC, so that replicas and the AOF have all of them or none, be they those of a unit or what is told of
-one command; one stands alone, and none leaves no trace.
+Several commands may form one *unit* (EXEC, a script). Watchers see each change at once, but propagation is
+buffered and blocked clients are served only when the unit ends. When a unit or a single command propagates
+several commands, they are wrapped in MULTI and EXEC, so that replicas and the AOF get all or none. A single
+command is not wrapped, and an empty unit propagates nothing.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ _EXEC = [b"EXEC"]
 class After:
     """Applies and clears the record of changes.
 
-    All that is propagated goes to `sinks`, but what only replicas get (`propagate_to_replicas`) to none of
-    `files`, which are those among the sinks that keep a file.
+    Propagated commands go to `sinks`. `files` are the sinks that write a file; `propagate_to_replicas` skips
+    them.
     """
 
     def __init__(self, changes: Changes, serve_waiting: Callable[[], None]) -> None:
@@ -38,13 +38,13 @@ class After:
         self.sinks = changes.sinks
         self.files: list[Sink] = []
         self.watchers: list[Watcher] = []
-        self.serve_waiting = serve_waiting  # clients that wait for keys
-        self.waited: Mapping[tuple[int, bytes], object] = {}  # database and key of what they wait for
-        self.claimed: Mapping[tuple[int, bytes], object] = {}  # of which they hear of changes without a name
-        self.watched: Mapping[tuple[int, bytes], object] = {}  # the same of what clients watch
-        self._depth = 0  # of units
-        self._unit: list[tuple[int, list[bytes], int]] = []  # and who is told
-        self.receivers = _ALL  # who is told what a unit changes from here on
+        self.serve_waiting = serve_waiting  # serves clients blocked on keys
+        self.waited: Mapping[tuple[int, bytes], object] = {}  # (database, key) that clients are blocked on
+        self.claimed: Mapping[tuple[int, bytes], object] = {}  # those whose waiters also need unnamed changes
+        self.watched: Mapping[tuple[int, bytes], object] = {}  # (database, key) under WATCH
+        self._depth = 0  # nesting depth of units
+        self._unit: list[tuple[int, list[bytes], int]] = []  # (database, command, receivers)
+        self.receivers = _ALL  # where the unit's further changes are propagated
 
     def apply(self, session: Session, command: Command, argv: list[bytes]) -> None:
         """Called when `changes` holds something after `command` ran."""
@@ -60,7 +60,7 @@ class After:
             self.serve_waiting()
 
     def apply_waited(self, session: Session, argv: list[bytes]) -> None:
-        """The same for what a client that waited got; called by node.clients.blocking."""
+        """Like `apply`, for a blocked client that was served; called by node.clients.blocking."""
         self._apply(session, argv, True)
 
     def _apply(self, session: Session, argv: list[bytes], as_it_came: bool) -> None:
@@ -93,7 +93,7 @@ class After:
     # Propagating
 
     def propagate(self, db_index: int, words: list[bytes]) -> None:
-        """Tells replicas and the AOF a command, in its place among what others changed."""
+        """Propagates a command to replicas and the AOF, in order with other changes."""
         if self._depth:
             if self.receivers:
                 self._unit.append((db_index, words, self.receivers))
@@ -102,7 +102,7 @@ class After:
             sink(db_index, words)
 
     def propagate_to_replicas(self, db_index: int, words: list[bytes]) -> None:
-        """The same of a command that changes nothing, and so is in no file."""
+        """Propagates a command that changes nothing, and so is written to no file."""
         if self._depth:
             if self.receivers & TO_REPLICAS:
                 self._unit.append((db_index, words, TO_REPLICAS))
@@ -113,19 +113,19 @@ class After:
 
     @property
     def in_unit(self) -> bool:
-        """Whether changes have been made that nobody has been told of yet."""
+        """Whether a unit is open, so that changes are not propagated yet."""
         return self._depth > 0
 
     def drop_unit(self) -> None:
-        """Nobody will be told what the unit has changed so far: the node ends in the midst of it."""
+        """Discards the unit's buffered commands, because the node is exiting in the middle of it."""
         self._unit.clear()
 
     def propagate_only_to(self, who: int) -> None:
-        """TO_FILES, TO_REPLICAS, both or none are told what a unit changes from here on."""
+        """Selects where the unit's further changes go: TO_FILES, TO_REPLICAS, both or neither."""
         self.receivers = who
 
     def begin_unit(self) -> None:
-        """From here to `end_unit` all changes are one; units inside of it are part of it."""
+        """Groups all changes until `end_unit`. Nested units are part of the outer one."""
         self._depth += 1
 
     def end_unit(self) -> None:
@@ -147,12 +147,12 @@ class After:
                 sink(db_index, words)
 
     def notice_in_unit(self, log: list[Change], notified: Watcher | None) -> None:
-        """Shows watchers changes that the data plane propagates itself, but for one that it has notified."""
+        """Notifies watchers, except `notified`, of changes that the data plane propagates itself."""
         for watcher in self.watchers.copy():
             if watcher is not notified:
                 watcher(log)
 
     def _watch(self) -> None:
-        for watcher in self.watchers.copy():  # one that has nothing left to watch leaves them
+        for watcher in self.watchers.copy():  # a watcher with nothing left to watch removes itself
             watcher(self.changes.log)
         self.changes.clear()

@@ -1,18 +1,17 @@
 """The reactor: one trio task that serves every client socket through one epoll.
 
-All sockets are registered once, level-triggered, in an epoll of our own, and that epoll's descriptor is what
-trio waits for. A turn polls it without waiting, serves what is ready, settles (AOF and replicas before
+All sockets are registered once, level-triggered, in our own epoll, and trio waits for that epoll's
+descriptor. A turn polls it without waiting, serves the ready sockets, settles (AOF and replicas before
 replies), and sends. Turns follow each other for at most `SLICE_S`; then trio's other tasks (bus, replication,
-timers) get their time, so a heartbeat never waits on data for longer. A turn that finds more sockets ready
-than fit leaves the rest to the next, which serves these before it polls: nobody is served twice before all
-are served once.
+timers) run, so data traffic never delays a heartbeat for longer. If more sockets are ready than fit in a
+turn, the next turn serves the rest before it polls: no client is served twice before all are served once.
 
-Replies leave first. Messages that are not replies (`has_pushes`) are sent behind them, for at most
-`PUSHES_S` a turn, so that a message to ten thousand subscribers does not make everybody else wait for as many
-system calls. While some are left, an event of our own is set, and the next turn follows at once.
+Replies are sent first. Pushed messages (`has_pushes`) follow, for at most `PUSHES_S` per turn, so that a
+message to ten thousand subscribers does not make all other clients wait for as many system calls. While some
+are left, our own eventfd is set, so the next turn follows at once.
 
-Only the first turn of a slice is made here. `node.compiled.turns` makes those that follow, and waits for the
-next request, as long as trio has nothing else to do.
+Only the first turn of a slice runs here. `node.compiled.turns` runs the following ones, and waits for the
+next request as long as trio is idle.
 """
 
 from __future__ import annotations
@@ -45,8 +44,9 @@ _GONE = select.EPOLLHUP | select.EPOLLRDHUP | select.EPOLLERR
 
 
 class Source(Protocol):
-    """Anything with a descriptor that the reactor serves: connections and listeners. True means that nothing
-    is due at the end of the turn because of that: no reply, nothing that replicas or files are told.
+    """Anything with a descriptor that the reactor serves: connections and listeners.
+
+    A method returns True if it left nothing for the end of the turn: no reply and nothing to propagate.
     """
 
     def readable(self) -> bool | None: ...
@@ -56,7 +56,7 @@ class Source(Protocol):
 
 class Reactor:
     """`before_turn` is called first in every turn, and `now_and_then` when 80 ms have passed; `before_flush`
-    runs before replies leave.
+    runs before replies are sent.
     """
 
     sockets: Sockets  # set before the first turn
@@ -130,7 +130,7 @@ class Reactor:
         await self._idleness.begin()
         try:
             while True:
-                # What is late may have been read already, and no event would tell of it.
+                # The input of late events may have been read already, so epoll would not report it.
                 if self._late or (threads is not None and not threads.may_sleep()):
                     await trio.lowlevel.checkpoint()
                 else:
@@ -147,7 +147,7 @@ class Reactor:
                 os.close(self._alarm)
 
     def go_on(self, end_s: float = math.inf) -> bool:
-        """Compiled turns behind one in Python, until trio has something to do; False where there are none."""
+        """Runs compiled turns after a Python turn, until trio has work; False if they cannot be used."""
         if self.io_threads is not None or self._late:
             return False
         turns = self._turns
@@ -180,7 +180,7 @@ class Reactor:
             work()
 
     def turn(self, end_s: float = math.inf) -> bool:
-        """One turn, which begins with no further socket after `end_s`; False when none was ready."""
+        """Runs one turn, which starts no further socket after `end_s`; False if none was ready."""
         events = self._take_late() or self._epoll.poll(0, MAX_EVENTS)
         if not events and (self.io_threads is None or not self.io_threads.has_input()):
             return False
@@ -195,9 +195,7 @@ class Reactor:
         return True
 
     def pump(self, skip: int) -> None:
-        """Serves whoever is ready now, but nothing of the connection with descriptor `skip`, whose command is
-        running: it is neither read nor written.
-        """
+        """Serves all ready sockets except `skip`, whose command is running: it is not read or written."""
         self._clock.update()
         sources = self.sources
         for fd, mask in self._epoll.poll(0, MAX_EVENTS):
@@ -227,13 +225,13 @@ class Reactor:
         if not late:
             return []
         self._late = []
-        sources = self.sources  # a descriptor may be another socket's by now
+        sources = self.sources  # a descriptor may have been reused by now
         return [(fd, mask) for fd, source, mask in late if sources.get(fd) is source]
 
     def settle(self) -> None:
-        """Lets sessions go on that were set free, and sends what has gathered.
+        """Resumes unblocked sessions and sends pending output.
 
-        To be called by tasks outside the reactor that caused replies or set sessions free.
+        Tasks outside the reactor must call it after producing replies or unblocking sessions.
         """
         while True:
             self._go_on()
@@ -271,6 +269,6 @@ class Reactor:
 
 
 def _apart(connections: Iterable[Connection], fd: int) -> tuple[list[Connection], list[Connection]]:
-    """Those with a descriptor, and the others."""
+    """Splits the connections into those with descriptor `fd` and the others."""
     connections = list(connections)
     return [c for c in connections if c.fd == fd], [c for c in connections if c.fd != fd]

@@ -1,4 +1,4 @@
-"""The server's front: who may connect, and what a connection needs of its host.
+"""The server's front end: admits clients, and provides the services that a connection needs.
 
 Source: redis.conf's chapters on maxclients, protected-mode, timeout and client buffers.
 """
@@ -103,7 +103,7 @@ class Server:
     # Listening
 
     def listen(self) -> None:
-        """Opens the listening sockets. Raises ListenError when one cannot be had."""
+        """Opens the listening sockets. Raises ListenError if one cannot be opened."""
         config = self._config
         for port in self._ports:
             port.open()
@@ -154,7 +154,7 @@ class Server:
 
     def _accepted_tls(self, client: socket.socket, address: str, local_address: str) -> None:
         if len(self._clients.sessions) + len(self._handshakes) >= self._config[directives.MAXCLIENTS]:
-            self._stats.connections_rejected += 1  # in silence: nothing can be said before the handshake
+            self._stats.connections_rejected += 1  # silently: no error can be sent before the handshake
             client.close()
             return
         deadline_s = time.monotonic() + HANDSHAKE_TIMEOUT_S
@@ -177,7 +177,7 @@ class Server:
                 connection.readable()
 
     def _is_refused(self, client: Socket, address: str) -> bool:
-        """Whether the client may not come in; it is told why, and its connection ends."""
+        """Whether the client is refused. If so, sends it the reason and closes the connection."""
         refusal = self._refusal(address)
         if refusal is None:
             return False
@@ -203,7 +203,7 @@ class Server:
     def connect(
         self, client: Socket, address: str, local_address: str, *, over_tls: bool = False
     ) -> Connection:
-        """Makes a served connection of a socket."""
+        """Creates and registers a connection for a socket."""
         connection = self._new(client, next(self._clients.next_ids), address.encode(), local_address.encode())
         connection.session.over_tls = over_tls
         self._clients.add(connection.session)
@@ -219,10 +219,10 @@ class Server:
         return connection
 
     def _model(self) -> tuple[Connection | None, int, Callable[[bytes], bool] | None]:
-        """For the entrance. There is none while the log has a line for each connection."""
+        """The entrance's template, client limit and address check. No template if connections are logged."""
         model = None if self._log.verboses else self._new(None, 0, b"", b"")
         if model is not None:
-            model.session.end()  # so no cycle stays when it is replaced
+            model.session.end()  # so that no reference cycle remains when it is replaced
             model.session.closing = False
         return model, self._config[directives.MAXCLIENTS], is_local if self._is_protected else None
 
@@ -257,7 +257,7 @@ class Server:
         )
 
     def check_queue(self, session: Session) -> None:
-        """What MULTI has queued counts as input that was not processed yet."""
+        """Enforces the query buffer limit on requests queued by MULTI, which count as unprocessed input."""
         queue = session.queue
         if queue is not None and queue.size_bytes > self.query_buffer_limit_bytes():
             self.query_limit_exceeded(session)
@@ -273,7 +273,7 @@ class Server:
             self._log.verbose(f"{text} from client: {self._line(session)}")
 
     def abort_http(self, session: Session) -> None:
-        """Ends a connection that speaks HTTP; says so in the log, at most once a minute."""
+        """Closes a connection that speaks HTTP, and logs that at most once a minute."""
         now_s = time.monotonic()
         if now_s - self._http_logged_s > LOG_PERIOD_S:
             self._http_logged_s = now_s

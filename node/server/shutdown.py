@@ -1,12 +1,12 @@
-"""The end of the process: asked for, perhaps waited for, prepared, and perhaps given up.
+"""Shutdown: requesting it, waiting for replicas, saving, and aborting it.
 
-A shutdown is requested by a signal, by SHUTDOWN, or by a part of the node that cannot go on. Unless it is to
-be at once, it first waits, with writes held back, for replicas that have not got everything yet, at most
-`shutdown-timeout` seconds; meanwhile SHUTDOWN ABORT can call it off. Then the data set is saved, if it is to
-be; when that fails the node goes on serving, unless the shutdown is forced.
+A shutdown is requested by a signal, by SHUTDOWN, or by a part of the node that cannot continue. Unless it is
+immediate, it first pauses writes and waits for lagging replicas, for at most `shutdown-timeout` seconds;
+SHUTDOWN ABORT can cancel it meanwhile. Then the data set is saved, if required. If that fails, the node keeps
+serving, unless the shutdown is forced.
 
-An append-only file that is only being begun, as after a full synchronisation, holds nothing yet: the shutdown
-waits until it does. redis-server refuses, and who had sent it a SIGTERM kills it when their patience ends.
+An initial append-only file, as after a full sync, holds nothing until it is written, so the shutdown waits
+for it. redis-server refuses to shut down instead, and the sender of the SIGTERM eventually kills it.
 
 Source: https://redis.io/commands/shutdown/
 """
@@ -30,12 +30,13 @@ FAILED = "Errors trying to shut down the server. Check the logs for more informa
 
 
 class ShutdownError(Exception):
-    """What had to be done before the exit could not be done; the text says why."""
+    """A step required before the exit failed; the text says why."""
 
 
 class ShutdownOptions(NamedTuple):
     """`save` None: as configured. `now`: wait for no replica. `force`: exit even if saving fails. `safe`: do
-    not end a primary that its cluster needs. `failover`: have a replica of such a one take over at once.
+    not shut down a primary that its cluster needs. `failover`: have a replica of such a primary take over at
+    once.
     """
 
     save: bool | None = None
@@ -46,10 +47,12 @@ class ShutdownOptions(NamedTuple):
 
 
 class Lifecycle:
-    """`lagging` describes the replicas that lack data; `is_first_file_coming` whether all that will be on
-    disk is still being written; `final_save` is called with ShutdownOptions.save and raises ShutdownError.
-    `is_voting` is whether this is a primary of a cluster with slots, which `hand_over` gives to a replica.
-    `on_failure` are called, and forgotten, when a shutdown is given up.
+    """Drives the shutdown.
+
+    `lagging` describes the replicas that lack data. `is_first_file_coming` says whether the initial AOF is
+    still being written. `final_save` is called with ShutdownOptions.save and raises ShutdownError.
+    `is_voting` says whether this is a cluster primary with slots, and `hand_over` gives those to a replica.
+    The `on_failure` callbacks run once when a shutdown is abandoned.
     """
 
     def __init__(
@@ -75,7 +78,7 @@ class Lifecycle:
         self._aborted = trio.Event()
         self._prepared = False
         self._options = ShutdownOptions()
-        self.is_signalled = False  # a signal has come whose request the loop has not come to yet
+        self.is_signalled = False  # a signal has arrived, but the loop has not handled it yet
         self.on_failure: list[Callable[[], None]] = []
         self.exit_status = 0
 
@@ -86,7 +89,7 @@ class Lifecycle:
     def request_shutdown(
         self, why: str, exit_status: int = 0, options: ShutdownOptions | None = None
     ) -> None:
-        """Ends the process soon; the first request counts. With an exit status other than 0, at once."""
+        """Requests a shutdown; only the first request counts. A non-zero exit status makes it immediate."""
         if self.is_ending:
             return
         self._log.notice(why)
@@ -95,7 +98,7 @@ class Lifecycle:
         self._requested.set()
 
     def abort(self) -> bool:
-        """Calls a shutdown off; False when none is on, or it is too late."""
+        """Cancels a shutdown; False if none is in progress or it is too late."""
         if not self.is_ending or self._prepared:
             return False
         self._log.notice("Shutdown manually aborted.")
@@ -104,7 +107,7 @@ class Lifecycle:
         return True
 
     async def wait(self) -> None:
-        """Returns when the process is to end now."""
+        """Returns when the process must exit."""
         while True:
             await self._requested.wait()
             if self._options.safe and not self._may_end():
@@ -116,7 +119,7 @@ class Lifecycle:
                 return
 
     def _may_end(self) -> bool:
-        """Whether the cluster can do without this node, or has to; if not, the shutdown is given up."""
+        """Whether the cluster can spare this node or the shutdown is forced; if not, abandons it."""
         if not self._is_voting():
             return True
         what = "This is a voting primary. Shutting down may cause the cluster to go down."
@@ -146,7 +149,7 @@ class Lifecycle:
                     await aborted.wait()
 
     def _prepare(self) -> bool:
-        """Does what must be done before the exit; False when it cannot be, and the node goes on."""
+        """Runs the steps required before the exit; False if they fail and the node keeps running."""
         for replica in self._lagging():
             self._log.notice(f"Lagging replica {replica}.")
         try:

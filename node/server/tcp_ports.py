@@ -1,8 +1,8 @@
-"""The ports clients come in by: a plain and a TLS one, on all addresses of `bind`.
+"""The client ports: a plain one and a TLS one, on all addresses of `bind`.
 
-Behind the TLS port stands the handshake. It is a source of the reactor like a connection, and there is no
-session before it is over; as many as may be clients may be in it, each for at most HANDSHAKE_TIMEOUT_S, so
-that whoever connects and says nothing holds nothing for long.
+A connection to the TLS port starts as a `Handshake`. The reactor serves it like a connection, but it has no
+session until it completes. Handshakes count towards the client limit, and each may take at most
+HANDSHAKE_TIMEOUT_S, so that a silent peer cannot hold resources for long.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ HANDSHAKE_TIMEOUT_S = 10.0
 
 
 class TcpPort:
-    """The listening sockets of the port that `port` names."""
+    """The listening sockets for the port in the directive `port`."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class TcpPort:
             set_tcp_options(listener.socket, keepalive_s)
 
     def _open_again(self) -> None:
-        """After CONFIG SET. Raises ConfigError, with the old sockets open again."""
+        """Reopens the sockets after CONFIG SET. On failure, restores the old ones and raises ConfigError."""
         before = self._bound
         self.close()
         try:
@@ -91,13 +91,13 @@ class TcpPort:
 
 
 class Ended(Protocol):
-    """Called once, with why there is no connection, None when there is one."""
+    """Called once, with the reason the handshake failed, or None on success."""
 
     def __call__(self, handshake: Handshake, failure: str | None, /) -> None: ...
 
 
 class Handshake:
-    """A connection to the TLS port that is not one yet; times are trio's."""
+    """A TLS handshake in progress. `deadline_s` is in `time.monotonic()` seconds."""
 
     __slots__ = ("_ended", "_reactor", "address", "deadline_s", "local_address", "socket")
 
@@ -120,7 +120,7 @@ class Handshake:
 
     def readable(self) -> None:
         if self._ended is None:
-            return  # the event was for the connection that this has become
+            return  # the event belongs to the connection that replaced this handshake
         try:
             events = self.socket.handshake()
         except OSError as failed:
@@ -137,7 +137,7 @@ class Handshake:
         self.end("the connection was closed during the TLS handshake")
 
     def end(self, failure: str | None) -> None:
-        """No longer watched from here on; a failure closes the socket."""
+        """Removes the socket from the reactor, and closes it on failure."""
         ended, self._ended = self._ended, None
         if ended is None:
             return
