@@ -1,4 +1,4 @@
-"""What a handler sees: one `Call` per session, told anew of time and slot before each command.
+"""What a handler sees: one `Call` per session, whose time and slot are updated before each command.
 
 A handler reaches the database, the reply encoder and the record of changes through it, and nothing else:
 no socket, no AOF, no replica.
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from node.session.session import Session
 
 Served = bytearray
-"""Per slot: 1 when its keys are served here without further ado, 0 when the full path must decide."""
+"""Per slot: 1 if its keys are served here without further checks, 0 if the full path must decide."""
 
 
 class Call:
-    """The surroundings of the command that is running.
+    """The context of the running command.
 
     `slot` is that of the command's first key (any slot when it has none); `now_ms` is the turn's time.
     """
@@ -41,16 +41,17 @@ class Call:
         self.reply: Encoder = RESP2
 
     def changed(self, kind: EventClass, event: bytes, key: bytes) -> None:
-        """Records that `key` changed, by the name keyspace notifications give it."""
+        """Records that `key` changed; `event` is the name used in keyspace notifications."""
         self.changes.log.append((kind, event, key, self.db.index))
 
     def changed_in(self, db: Database, kind: EventClass, event: bytes, key: bytes) -> None:
-        """The same for a key of another database than the session's."""
+        """Like `changed`, for a key in a database other than the session's."""
         self.changes.log.append((kind, event, key, db.index))
 
     def rewrite(self, *commands: list[bytes]) -> None:
-        """Replicas and the AOF are told these commands (none: nothing) in place of the one that runs, which
-        has recorded its changes already.
+        """Propagates these commands (possibly none) instead of the running one.
+
+        The running command must already have recorded its changes.
         """
         assert self.changes.log, "only a command that changed something is told at all"
         index = self.db.index
@@ -58,7 +59,7 @@ class Call:
 
     @property
     def limits(self) -> Limits:
-        """Up to where collections are compact; `call.db.limits` is the same and quicker."""
+        """The limits for compact collections; `call.db.limits` is the same and faster."""
         return self.db.limits
 
     def read(self, key: bytes) -> Value | None:
@@ -66,7 +67,7 @@ class Call:
         return self.db.read(key, key_slot(key), self.now_ms)
 
     def inspect(self, key: bytes) -> Value | None:
-        """The same for a look inside of the server: nobody is notified of a key that is not there."""
+        """Like `read`, for introspection: a missing key triggers no notification."""
         return Database.read(self.db, key, key_slot(key), self.now_ms)
 
     def peek(self, key: bytes) -> Value | None:

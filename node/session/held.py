@@ -1,4 +1,4 @@
-"""Replies that wait until replicas have what they tell of: see `node.replication.confirmation`."""
+"""Replies that wait until replicas have the writes they acknowledge: see `node.replication.confirmation`."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 
 class HeldReplies:
-    """What one turn had to say to a client that wrote, or whose earlier replies are held.
+    """One turn's output for a client that wrote, or whose earlier replies are still held.
 
-    `pieces` is output in order, `writes` are the places in it of replies to writes. `let_go` is called when
-    they are `settled`: they may leave, behind all that was held before them.
+    `pieces` is the output in order, and `writes` has the indexes of the replies to writes. `let_go` is called
+    once they are `settled`: they may then be sent, after all output held before them.
     """
 
     __slots__ = ("_let_go", "offset", "pieces", "settled", "since_ms", "writes")
@@ -23,12 +23,12 @@ class HeldReplies:
         self._let_go = let_go
 
     def settle(self) -> None:
-        """They may leave."""
+        """Releases the replies."""
         self.settled = True
         self._let_go()
 
     def refuse(self, refusal: bytes) -> int:
-        """They may leave, with `refusal` in place of each reply that says a write was made; how many."""
+        """Releases the replies, with `refusal` replacing each successful write's; returns how many."""
         made = [place for place in self.writes if self.pieces[place][:1] != b"-"]
         for place in made:
             self.pieces[place] = refusal

@@ -1,4 +1,4 @@
-"""Who may use what is only for this machine: the values yes, no and local of the enable-… directives."""
+"""Access to local-only features: the values yes, no and local of the enable-… directives."""
 
 from __future__ import annotations
 

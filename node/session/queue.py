@@ -1,8 +1,8 @@
-"""What a session has in mind for EXEC: the requests queued since MULTI, and the keys it watches.
+"""A session's transaction state: the requests queued since MULTI, and the keys it watches.
 
-A request is queued when it has passed every gate, as it will run: command, words, slot. For EXEC itself the
-gates are asked about all of them at once, as if they were one request (`as_one`): it writes when one of them
-writes, it may run on a node that loads only when each of them may, and its keys are those of all.
+A request is queued after it has passed every gate, in the form in which it will run: command, arguments,
+slot. For EXEC, the gates check all of them again as one request (`as_one`): it writes if any of them writes,
+it may run on a loading node only if all of them may, and it has all their keys.
 
 Source: https://redis.io/docs/interact/transactions/; the cluster specification, "Multi-keys operations".
 """
@@ -43,9 +43,9 @@ WatchedKey = tuple[int, bytes]
 
 
 class Watch:
-    """What one client watches. `keys` says whether each key was there; None: its time was over already.
+    """One client's watched keys. `keys` says whether each key existed; None: it was already expired.
 
-    Once `touched`, it watches nothing more.
+    Once `touched`, it no longer watches anything.
     """
 
     __slots__ = ("keys", "touched")
@@ -58,26 +58,27 @@ class Watch:
 class Units(Protocol):
     """How several commands run as one (`node.server.dispatcher`): for EXEC, scripts and modules.
 
-    Inside of `with units.unit(session):` each `units.run_within(...)` runs a command and applies what it
-    changed. Nobody else's command comes between, none of them waits, clients that wait for keys are served
-    behind the last, and replicas and the AOF are told all changes together, between MULTI and EXEC when there
-    are several. A unit inside of another is part of that.
+    Inside `with units.unit(session):`, each `units.run_within(...)` runs a command and applies its changes.
+    No other client's command runs in between, and no command blocks. Clients blocked on keys are served after
+    the last command. All changes are propagated together, wrapped in MULTI and EXEC if there are several. A
+    nested unit is part of the outer one.
     """
 
     def unit(self, session: Session) -> AbstractContextManager[None]: ...
 
     def begin_unit(self, session: Session) -> bool:
-        """The same for who has no time for a `with`: `end_unit` takes what this gives."""
+        """Like `unit`, without the cost of a `with`. Pass the result to `end_unit`."""
 
     def end_unit(self, session: Session, denied: bool) -> None: ...
 
     def run_within(self, session: Session, command: Command, argv: list[bytes], slot: int) -> bytes:
-        """The reply. `slot` is that of the first key (any without keys); no gate is asked."""
+        """Returns the reply. `slot` is the first key's (any slot without keys); no gate is checked."""
 
 
 class Queue:
-    """One open transaction. `broken` once a request was refused: EXEC will run nothing. `selected` is the
-    database that what is queued has selected for what comes behind; None: it selects none.
+    """One open transaction. It is `broken` once a request was refused: EXEC will then run nothing.
+
+    `selected` is the database chosen by the last queued SELECT, or None.
     """
 
     __slots__ = ("_last", "broken", "of_all", "of_any", "requests", "selected", "size_bytes")
@@ -86,8 +87,8 @@ class Queue:
         self.requests: list[Queued] = []
         self.broken = False
         self.selected: Database | None = None
-        self.size_bytes = 0  # of the words of all requests
-        self._last: Command | None = None  # whose flags are among those of all
+        self.size_bytes = 0  # total size of all arguments
+        self._last: Command | None = None  # its flags are already in `of_any` and `of_all`
         self.of_any = 0
         self.of_all = _OF_ALL | _SHARD_CHANNELS
 
@@ -95,11 +96,11 @@ class Queue:
         return len(self.requests)
 
     def add(self, command: Command, argv: list[bytes], slot: int, flags: int | None = None) -> None:
-        """`flags` are those of the request, where they differ from the command's."""
+        """`flags` are the request's, if they differ from the command's."""
         self.requests.append(Queued(command, argv, slot))
         self.size_bytes += sum(map(len, argv))
         if command is self._last and flags is None:
-            return  # pipelines repeat themselves
+            return  # pipelines often repeat a command
         self._last = command if flags is None else None
         flags = command.flags if flags is None else flags
         self.of_any |= flags
@@ -110,7 +111,7 @@ class Queue:
         self.selected = _selected(argv, call) or self.selected
 
     def as_one(self, execute: Command, call: Call) -> tuple[Command, list[bytes]]:
-        """EXEC as the gates see it: a command with the flags and the keys of all, and a request of those.
+        """EXEC as the gates see it: a command with all queued flags and keys, and a request of those keys.
 
         `call` is the session's.
         """
@@ -131,20 +132,20 @@ class Queue:
 
 
 def _selected(select: list[bytes], call: Call) -> Database | None:
-    """The database of a SELECT; None when there is none of that number."""
+    """The database that a SELECT names; None if there is no such database."""
     index = parse_integer(select[1])
     return None if index is None or not 0 <= index < len(call.databases) else call.databases[index]
 
 
 def spans_databases(command: Command, argv: list[bytes]) -> bool:
-    """Whether a request names a key in two databases: one may have gone with its slot, and the other not."""
+    """Whether a request names keys in two databases; only one of them may have migrated with its slot."""
     if command.name == b"COPY":
         return any(word.upper() == b"DB" for word in argv[3:])
     return command.name == b"MOVE" or (isinstance(command, Whole) and command.spans)
 
 
 class Whole(Command):
-    """EXEC with what it runs. `databases` has that of each word: they are keys, behind the first."""
+    """EXEC combined with its requests. Its arguments are their keys; `databases` has each one's database."""
 
     __slots__ = ("_positions", "databases", "spans")
 
@@ -170,4 +171,4 @@ def _keys_of(command: Command, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
     try:
         return command.keys_of(argv)
     except ValueError:
-        return []  # the handler has the words for what is wrong with the request
+        return []  # the handler reports the malformed request

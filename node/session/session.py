@@ -9,7 +9,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Protocol
 
-from node.compiled.blocks import Block as Block  # for all who deal with sessions
+from node.compiled.blocks import Block as Block  # re-exported
 from node.engine.rights import Rights
 from node.keyspace.database import Database
 from node.registry.registry import Command
@@ -33,52 +33,53 @@ class Transport(Protocol):
     """What a session may ask of its connection."""
 
     def send(self, data: bytes) -> None:
-        """Queues bytes; they leave with the end of the turn."""
+        """Queues bytes, to be sent at the end of the turn."""
 
     def send_with_next(self, data: bytes) -> None:
-        """Sends at once what need not arrive before what is sent next, or for 0.2 s. It does arrive when this
-        process dies: the kernel has it.
+        """Sends at once, but lets the kernel hold the data until the next send or for 0.2 s.
+
+        The data arrives even if this process dies, because the kernel has it.
         """
 
     def send_now(self) -> None:
-        """What `send_with_next` has sent waits no longer."""
+        """Flushes the data that `send_with_next` left with the kernel."""
 
     def hold_next(self) -> None:
-        """The next reply waits for replicas, with all behind it: see node.replication.confirmation."""
+        """Holds the next reply, and all later ones, for replicas: see node.replication.confirmation."""
 
     def push(self, data: bytes) -> None:
-        """Queues a message, which is not a reply: it leaves behind all replies, in this turn or a later."""
+        """Queues a message that is not a reply. It is sent after all replies, in this turn or a later one."""
 
     def close(self, after_output: bool) -> None:
-        """Ends the connection, after what is queued has been sent or at once."""
+        """Closes the connection, either after the queued output is sent or at once."""
 
     def resume(self) -> None:
-        """Goes on with the requests that waited while the session was blocked."""
+        """Continues with the requests that waited while the session was blocked."""
 
     def trust(self) -> None:
         """The client has authenticated: the tighter bounds on its requests are lifted."""
 
     def when_sent(self, callback: Callable[[], None]) -> None:
-        """Calls back once, when nothing waits to be sent any more; never when the connection ends before."""
+        """Calls `callback` once when all output is sent; never if the connection closes first."""
 
     def output_bytes(self) -> int:
-        """How much waits to be sent."""
+        """The bytes waiting to be sent."""
 
     def output_parts(self) -> int:
-        """In how many pieces that is."""
+        """The number of pieces waiting to be sent."""
 
     def pending_bytes(self) -> int:
-        """How much of an unfinished request, and of requests that wait, has been read."""
+        """The buffered bytes of an incomplete request and of waiting requests."""
 
     def descriptor(self) -> int:
         """The socket's descriptor, -1 without one."""
 
     def waits_for(self) -> str:
-        """What its socket is watched for: `r` to be read, `w` to be written, `rw`, or nothing."""
+        """The events that the socket is watched for: `r`, `w`, `rw`, or empty."""
 
 
 class Gone:
-    """The transport of a session whose connection has ended: what is done to it has no effect."""
+    """The transport of a session whose connection has closed; all its methods do nothing."""
 
     def send(self, data: bytes) -> None:
         pass
@@ -133,10 +134,12 @@ class RestrictedUser(Protocol):
 
 
 class Session:
-    """One client. `guarded` sends its requests down the full path of the dispatcher: all of them when it is
-    `peculiar`, or `follows_reads` since it tracks, else those that its user's `rights` do not allow in any
-    way. One that `only_queues` is peculiar for nothing but its open transaction: see
-    node/compiled/transactions.pyx. The data plane itself serves who `follows_reads`.
+    """One client.
+
+    `guarded` sends requests down the dispatcher's full path. That applies to all requests if the session is
+    `peculiar` or `follows_reads` (for tracking); otherwise only to commands that the user's `rights` do not
+    allow unconditionally. `only_queues` means that the session is peculiar only because of its open
+    transaction: see node/compiled/transactions.pyx. The data plane serves `follows_reads` sessions itself.
     """
 
     __slots__ = (
@@ -191,16 +194,16 @@ class Session:
         self.id = id
         self.call = call
         call.session = self
-        self.speaks = call.reply  # the client's protocol; a script's commands answer in one of their own
+        self.speaks = call.reply  # the client's protocol; a script's commands may reply in another
         self.transport = transport
         self.address = address
         self.local_address = local_address
-        self.over_tls = False  # then it is told of TLS ports: node.cluster.endpoints
+        self.over_tls = False  # if so, it is given TLS ports: node.cluster.endpoints
         self.name = b""
         self.lib_name = b""
         self.lib_version = b""
         self.user = b"default"
-        self.password = b""  # the hash of that it has logged in with, empty where it needed none
+        self.password = b""  # hash of the password it logged in with; empty if none was needed
         self.authenticated = True
         self.restricted = False  # its user may not do everything: see node.acl
         self.rights: Rights | None = None  # what such a user may do
@@ -215,7 +218,7 @@ class Session:
         self.imports = False  # CLIENT IMPORT-SOURCE: see node.server.importing
         self.no_evict = False
         self.no_touch = False
-        self.monitors = False  # is told all commands: node.observe.monitor
+        self.monitors = False  # receives all commands: node.observe.monitor
         self.is_replica = False
         self.from_primary = False
         self.blocked: Block | None = None
@@ -223,34 +226,34 @@ class Session:
         self.watch: Watch | None = None
         self.subscriptions: Subscriptions | None = None  # None rather than empty
         self.tracked: Tracked | None = None  # with CLIENT TRACKING: see node.clients.tracking
-        self.deny_blocking = False  # its command runs inside of a transaction or a script, and must not wait
+        self.deny_blocking = False  # its command runs in a transaction or script and must not block
         self.taken: Callable[[list[bytes]], bool] | None = (
-            None  # sees requests first; True: they were its own
+            None  # sees each request first; True if it consumed the request
         )
-        self.is_plain = True  # Python has run no command for it, so no service has to hear of its end
-        # Is offered a batch before `taken` sees any of it; returns how many of the first it has run.
+        self.is_plain = True  # Python has run no command for it, so no service needs to know when it ends
+        # Gets a batch before `taken` sees any of it; returns how many leading requests it has run.
         self.taken_together: Callable[[list[list[bytes]]], int] | None = None
         self.closing = False  # no further request is run
         self.peculiar = self.guarded = self.only_queues = self.follows_reads = False
 
     def end(self) -> None:
-        """The connection is gone: lets go of it and of the call, so no cycle stays (node.base.collector)."""
+        """Drops the closed connection and the call, so that no cycle remains (node.base.collector)."""
         self.closing = True
         self.transport = Gone()
         del self.call.session
 
     def speak(self, encoder: Encoder) -> None:
-        """Goes on in another version of the protocol."""
+        """Switches to another protocol version."""
         self.speaks = self.call.reply = encoder
         self.update_guard()
 
     def close_after_reply(self) -> None:
-        """Ends the connection when what is queued, the reply in the making too, has been sent."""
+        """Closes the connection once the queued output, including the current reply, has been sent."""
         self.closing = True
         self.transport.close(after_output=True)
 
     def admitted(self, reply: bytes) -> bytes | None:
-        """The reply, unless CLIENT REPLY holds it back; steps SKIP on."""
+        """The reply, unless CLIENT REPLY suppresses it. Advances the SKIP state."""
         mode = self.reply_mode
         if mode is ReplyMode.ON:
             return reply
@@ -263,22 +266,22 @@ class Session:
 
     @property
     def in_subscriber_mode(self) -> bool:
-        """Whether only a few commands are allowed: in RESP2 messages could not be told from replies."""
+        """Whether only a few commands are allowed, because RESP2 messages look like replies."""
         return self.subscriptions is not None and self.speaks.version == 2
 
     def restrict(self, user: RestrictedUser) -> None:
-        """The session is this user's, whose rights may have changed; `update_guard` is to follow."""
+        """Applies the user's current rights to the session. Call `update_guard` afterwards."""
         self.restricted = user.is_restricted
         self.rights = user.rights if self.restricted else None
 
     @property
     def database(self) -> Database:
-        """That of the request at hand: in a transaction, what is queued may have selected another."""
+        """The current request's database; in a transaction, a queued SELECT may have changed it."""
         selected = None if self.queue is None else self.queue.selected
         return selected or self.call.db
 
     def update_guard(self) -> None:
-        """To be called after a change of anything that the fast path does not look at."""
+        """Call after changing any state that the fast path does not check."""
         peculiar = (
             not self.authenticated
             or self.asking

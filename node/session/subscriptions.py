@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class Subscriptions:
-    """Channels, patterns and shard channels, each in the order they came."""
+    """Channels, patterns and shard channels, each in order of subscription."""
 
     __slots__ = ("channels", "patterns", "shard_channels")
 
@@ -15,7 +15,7 @@ class Subscriptions:
 
     @property
     def count(self) -> int:
-        """What confirmations of channels and patterns tell; those of shard channels tell of these alone."""
+        """The count in confirmations for channels and patterns. Shard channels are counted separately."""
         return len(self.channels) + len(self.patterns)
 
     def __bool__(self) -> bool:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 
 class Tracked:
-    """How the cache of one client is kept true.
+    """How one client's cache is kept up to date.
 
-    `redirect_id` is the session that hears for this one, 0 when it hears itself; `is_broken` once that one
-    was not there when it should have heard. With `opts_in` only reads behind CLIENT CACHING YES count, with
-    `opts_out` all but those behind CLIENT CACHING NO; `caching` is set between that command and the next.
-    `prefixes` are those of a client that `broadcasts`, in order.
+    `redirect_id` is the session that receives this one's invalidations, 0 without redirection; `is_broken` is
+    set once that session was missing for an invalidation. With `opts_in`, only reads after CLIENT CACHING YES
+    are tracked; with `opts_out`, all except those after CLIENT CACHING NO. `caching` is set between that
+    command and the next. `prefixes` are the prefixes of a client that `broadcasts`, in order.
     """
 
     __slots__ = (
@@ -35,7 +35,7 @@ class Tracked:
 
     @property
     def follows_commands(self) -> bool:
-        """Whether its commands must be looked at one by one."""
+        """Whether its commands must be inspected one by one."""
         return not self.broadcasts and (self.caching or not self.opts_in)
 
     @property
