@@ -1,9 +1,9 @@
-"""A RESP client for trio: replica links, slot migration, and all that ctl uses of this package but node.rdb.
+"""A RESP client for trio: for replica links, slot migration and ctl, which otherwise uses only node.rdb.
 
-One connection, RESP2, replies in the order of commands. Tasks may share a client: a lock keeps each command
-(or pipeline) and its replies together. An error reply raises ReplyError and leaves the connection usable. A
-time-out, a cancellation between command and reply, or a broken stream closes it, since what comes next could
-not be told from the answer that was missed.
+One connection, RESP2, replies in command order. Tasks may share a client: a lock keeps each command (or
+pipeline) and its replies together. An error reply raises ReplyError and leaves the connection usable. A
+timeout, a cancellation between command and reply, or a broken stream closes it, because the next reply could
+not be distinguished from the missed one.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class Client:
         """Connects, over TLS with `tls`, and authenticates when there is a password. A `host` with a slash is
         a unix socket's path.
 
-        `timeout_s` holds for the connection and, unless a call says otherwise, for each call. Raises
+        `timeout_s` applies to connecting and, unless a call overrides it, to each call. Raises
         ConnectError, ReplyError when the password is refused, or what `call` raises.
         """
         stream = await connect(host, port, timeout_s=timeout_s, local_host=local_host, tls=tls)
@@ -112,10 +112,10 @@ class Client:
 
     @property
     def stream(self) -> BufferedStream:
-        """The bytes beneath, for a handshake that leaves request and reply (PSYNC).
+        """The underlying stream, for a handshake that departs from request and reply (PSYNC).
 
-        Only between calls: bytes that the reply parser already holds would be missed, so their presence is
-        our own mistake and asserts.
+        Use it only between calls. Bytes already in the reply parser would be missed, so this asserts that
+        there are none.
         """
         assert not self._reader.has_data(), "replies unread"
         return self._stream
@@ -130,11 +130,11 @@ class Client:
     async def pipeline(
         self, commands: Sequence[Sequence[Argument]], *, timeout_s: float | None = None
     ) -> list[Reply]:
-        """The replies of all `commands`, sent at once; an error reply stands in its place as a ReplyError.
+        """Sends all `commands` at once and returns their replies; an error reply is a ReplyError in the list.
 
-        `timeout_s` is for the whole. Raises TimedOut, and ConnectionLost, with the server's words where it
-        turned the connection away (protected mode, too many clients). Keep pipelines below some thousand
-        commands: nothing is read until all is sent.
+        `timeout_s` covers the whole pipeline. Raises TimedOut or ConnectionLost; the latter has the server's
+        message if it refused the connection (protected mode, too many clients). Keep pipelines below a few
+        thousand commands: nothing is read until all are sent.
         """
         limit_s = self._timeout_s if timeout_s is None else timeout_s
         request = b"".join(map(encode_command, commands))
@@ -146,7 +146,7 @@ class Client:
                 with trio.fail_after(limit_s):
                     await self._stream.send(request)
                     for _ in commands:
-                        replies.append(await self._receive())  # noqa: PERF401  a part is of use below
+                        replies.append(await self._receive())  # noqa: PERF401  a partial list is used below
                     return replies
             except trio.TooSlowError:
                 await self.aclose()

@@ -1,8 +1,8 @@
-"""Values → bytes of RESP. A reply is built as bytes by whoever knows its type; nothing guesses types from
+"""Encodes values as RESP. The code that knows a reply's type builds its bytes; types are never guessed from
 values.
 
-What both protocol versions write alike are functions; where they differ (null, map, set, double, push, …) the
-connection's `Encoder` knows: `RESP2` or `RESP3`, chosen by HELLO.
+Functions encode the types that are the same in both protocol versions. The connection's `Encoder` (`RESP2` or
+`RESP3`, chosen by HELLO) encodes those that differ: null, map, set, double, push, …
 
 Source: the RESP specification.
 """
@@ -28,7 +28,7 @@ _MANY = 5
 
 
 class _InnerHeads(dict[int, bytes]):
-    """Heads of bulk strings behind others, which they end."""
+    """Bulk string headers by size, each prefixed with the CRLF that ends the previous string."""
 
     def __missing__(self, size: int) -> bytes:
         return b"\r\n$%d\r\n" % size
@@ -55,7 +55,7 @@ def simple(text: bytes) -> bytes:
 
 
 def error(text: bytes) -> bytes:
-    """`text` begins with its code; a line break inside would end the reply early and is made a space."""
+    """`text` starts with its code. Line breaks would end the reply early, so they become spaces."""
     return b"-" + text.replace(b"\r", b" ").replace(b"\n", b" ") + b"\r\n"
 
 
@@ -71,7 +71,7 @@ def bulks(values: Iterable[bytes]) -> bytes:
 
 
 def _strings(values: list[bytes]) -> bytes:
-    """Bulk strings in a row; many are written by one join, which takes half the time or less."""
+    """Consecutive bulk strings. Many are written with one join, which takes half the time or less."""
     if len(values) < _MANY:
         return b"".join([bulk(value) for value in values])
     sizes = list(map(len, values))
@@ -87,7 +87,7 @@ def _strings(values: list[bytes]) -> bytes:
 
 
 def command(args: Sequence[bytes]) -> bytes:
-    """A request as it travels to replicas and into the AOF."""
+    """Encodes a request for replicas and the AOF."""
     parts = [b"*%d\r\n" % len(args)]
     for argument in args:
         parts.append(b"$%d\r\n" % len(argument))
@@ -101,7 +101,7 @@ _PLAIN_DECIMALS = 6
 
 
 def format_double(value: float) -> bytes:
-    """A double in the shortest form that reads back the same, laid out as Redis 7.2 prints scores: `3`,
+    """A double in the shortest form that round-trips, formatted as Redis 7.2 prints scores: `3`,
     `0.1`, `0.00001`, `1e-7`, `1.2345678901234e+5`, `1e+100`, `inf`, `-0`.
     """
     if -_EXACT_INTEGER_MAX <= value <= _EXACT_INTEGER_MAX:
@@ -119,8 +119,9 @@ def format_double(value: float) -> bytes:
 
 
 def _lay_out(text: str) -> str:
-    """Python's `text` of a double with the point or the exponent where fpconv puts it: all digits where at
-    most six stand behind the point, or the exponent is below 4, else one digit before the point.
+    """Reformats Python's `text` of a double like fpconv.
+
+    Uses plain notation if at most six digits follow the point or the exponent is below 4, else scientific.
     """
     sign = "-" if text[0] == "-" else ""
     mantissa, _, power = text.removeprefix("-").partition("e")
@@ -139,7 +140,7 @@ def _lay_out(text: str) -> str:
 
 
 class Encoder:
-    """What RESP2 writes; RESP3 overrides it."""
+    """The RESP2 encodings; `Encoder3` overrides them."""
 
     version = 2
     null = b"$-1\r\n"
@@ -178,7 +179,7 @@ class Encoder:
 
 
 class Encoder3(Encoder):
-    """What RESP3 writes in its own way."""
+    """The encodings that differ in RESP3."""
 
     version = 3
     null = b"_\r\n"

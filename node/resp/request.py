@@ -1,22 +1,24 @@
-"""Bytes of a client → requests, each a list of bytes: what RESP calls an array of bulk strings, and inline
+"""Parses a client's bytes into requests, each a list of bytes: RESP arrays of bulk strings, and inline
 commands.
 
-Two readers share the work. The *quick* one hands a whole chunk to hiredis, whose C code is several times
-faster than anything written here. But hiredis was made for replies: it reserves what a header announces,
-knows no inline commands, and takes integers, nulls, maps and nested arrays where a request may hold bulk
-strings only. So it is given only chunks that begin with `*` at a request's boundary and announce nothing
-large, and its result is used only when it is lists of byte strings and the chunk ends where a request ends.
-Whatever is out of the ordinary goes, from the same boundary, to the *careful* reader, which knows Redis's
-limits and errors and can stop and continue at any byte. A large argument that comes in many chunks is put
-together where it will stay: to copy hundreds of megabytes would hold everybody up. A sentinel
-fed behind the chunk tells whether hiredis is in the middle of something: it comes out as the last result
-exactly when it is not. It is an integer that nobody can guess, since one that a client could send as well
-would tell a cut request from a whole one no more. A chunk that can only be one request needs none: when it
-has come out, hiredis has nothing left.
+Two readers share the work. The *quick* reader hands a whole chunk to hiredis, whose C code is several times
+faster than anything written here. But hiredis was made for replies: it allocates what a header announces,
+knows no inline commands, and accepts integers, nulls, maps and nested arrays where a request may hold only
+bulk strings. So it gets only chunks that start with `*` at a request boundary and announce nothing large. Its
+result is used only if it consists of lists of byte strings and the chunk ends at a request boundary.
 
-hiredis gives simple strings, verbatim strings and big numbers the form of bulk strings, and sets, pushes and
-attributes that of arrays. To tell them apart would cost every request time, so the quick reader takes them
-for what they look like; no client sends them in a request, and nothing but that request depends on it.
+Anything unusual goes, from the same boundary, to the *careful* reader, which knows Redis's limits and errors
+and can stop and resume at any byte. A large argument that arrives in many chunks is assembled in its final
+buffer, because copying hundreds of megabytes would stall all clients.
+
+A sentinel fed after the chunk shows whether hiredis stopped in the middle of a request: it comes out as the
+last result only if hiredis did not. It is an unguessable integer, because a value that a client could send
+would not distinguish a truncated request from a complete one. A chunk that can hold only one request needs no
+sentinel: once the request is out, hiredis has nothing left.
+
+hiredis returns simple strings, verbatim strings and big numbers like bulk strings, and sets, pushes and
+attributes like arrays. Distinguishing them would slow down every request, so the quick reader accepts them.
+No client sends them in a request, and only that request would be affected.
 
 Source: the RESP specification, "Sending commands to a Redis server" and "Inline commands".
 """
@@ -45,11 +47,11 @@ SPEAKS_TLS = b"this port does not speak TLS"
 
 Request = list[bytes]
 
-_TLS_HANDSHAKE = b"\x16\x03"  # a record's type and the version's first byte; no command begins so
+_TLS_HANDSHAKE = b"\x16\x03"  # a TLS record's type and first version byte; no command starts like this
 _SENTINEL = secrets.randbelow(2**62) + 1
 _SENTINEL_BYTES = b":%d\r\n" % _SENTINEL
-_announces_much = re.compile(rb"\*\d{6}").search  # for arrays alone: hiredis reserves no room for strings
-_begins_large = re.compile(  # in one of the first words: the careful reader copies it only once
+_announces_much = re.compile(rb"\*\d{6}").search  # only for arrays: hiredis does not preallocate strings
+_begins_large = re.compile(  # an early argument is large: the careful reader copies it only once
     rb"\*\d+\r\n(?:\$\d{1,3}\r\n[^\r]*\r\n){0,4}\$\d{5}"
 ).match
 _ONLY_BYTES = {bytes}
@@ -57,12 +59,11 @@ _MAP = ord("%")  # `in` is quicker with an integer
 
 
 class RequestParser:
-    """Feeds on chunks as they come from the socket; one per connection.
+    """Parses chunks as they arrive from the socket; one per connection.
 
-    `error` is set to the text of a protocol error (without the leading `-ERR `) when the client broke the
-    protocol: the requests returned by that call are still good, what follows them is not, and nothing more
-    may be fed. While there is an argument so `large`, it may be given what comes of it,
-    and `feed` what is behind.
+    After a protocol error, `error` holds its text (without the leading `-ERR `). The requests returned by
+    that call are still valid, but the rest of the input is not, and nothing more may be fed. While `large` is
+    set, the caller may pass that argument's bytes to it directly, and only the later bytes to `feed`.
     """
 
     __slots__ = (
@@ -83,9 +84,9 @@ class RequestParser:
         self.max_bulk_bytes = max_bulk_bytes
         self.authenticated = True
         self.error: bytes | None = None
-        self._reader: hiredis.Reader | None = None  # most clients never need one, since compiled code reads
+        self._reader: hiredis.Reader | None = None  # rarely needed, since compiled code parses most input
         self._pending = bytearray()  # what the careful reader has not consumed
-        self._needed_bytes = 0  # how long _pending must be before it is worth another look
+        self._needed_bytes = 0  # how long _pending must be before it is parsed again
         self._args: Request = []
         self._args_bytes = 0
         self._args_left = 0  # arguments the request in progress still lacks
@@ -94,20 +95,20 @@ class RequestParser:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether an unfinished request is held."""
+        """Whether an incomplete request is buffered."""
         return bool(self._pending or self._args_left)
 
     def pending_bytes(self) -> int:
-        """How much of an unfinished request is held, in bytes."""
+        """The buffered bytes of an incomplete request."""
         large_bytes = 0 if self.large is None else self.large.taken_bytes
         return len(self._pending) + large_bytes + self._args_bytes
 
     def feed(self, data: bytes) -> list[Request]:
-        """The requests that are complete with `data`, in order. May set `error`."""
-        # Most chunks of who does not pipeline: no second header, and the first one has a short count.
+        """The requests that `data` completes, in order. May set `error`."""
+        # The usual chunk without pipelining: no second array header, and a short count in the first.
         is_short = 3 < len(data) < ALONE_BYTES_MAX
         is_alone = is_short and data[0] == 42 and 42 not in data[1:] and 13 in data[2:4]
-        # That of who has yet to log in has one digit, so it is within the bounds.
+        # An unauthenticated client's count must have one digit, which keeps it within the limits.
         if is_alone and not (self._pending or self._args_left) and (self.authenticated or data[2] == 13):
             reader = self._reader = self._reader or hiredis.Reader()
             reader.feed(data)
@@ -151,7 +152,7 @@ class RequestParser:
         return requests
 
     def _quick(self, data: bytes, requests: list[Request]) -> bytes:
-        """Hands `data` to hiredis; returns what is left, which is not for hiredis."""
+        """Parses `data` with hiredis; returns the rest, which hiredis cannot handle."""
         reader = self._reader = self._reader or hiredis.Reader()
         reader.feed(data + _SENTINEL_BYTES)
         try:
@@ -173,9 +174,9 @@ class RequestParser:
         return self._careful(data, requests, one=False)
 
     def _careful(self, data: bytes, requests: list[Request], one: bool) -> bytes:
-        """Reads requests from `data`, only the first when `one`; keeps an unfinished one for the next call.
+        """Parses requests from `data`, only the first with `one`; keeps an incomplete one for the next call.
 
-        Returns what is left for the quick reader: with `one`, all behind the request.
+        Returns the bytes left for the quick reader: with `one`, everything after the request.
         """
         pos, end = 0, len(data)
         while pos < end:
@@ -197,7 +198,7 @@ class RequestParser:
         return b""
 
     def _wait(self, data: bytes, pos: int, needed_bytes: int = 0) -> int:
-        """Keeps data[pos:] until at least `needed_bytes` are there."""
+        """Buffers data[pos:] until at least `needed_bytes` have arrived."""
         self._pending += data[pos:]
         self._needed_bytes = needed_bytes
         return -1
@@ -207,7 +208,7 @@ class RequestParser:
         return -1
 
     def _count(self, data: bytes, pos: int) -> int:
-        """Reads `*<count>\\r\\n` at `pos`; returns the position behind it, -1 when it must wait or fails."""
+        """Reads `*<count>\\r\\n` at `pos`; returns the offset after it, or -1 if incomplete or invalid."""
         line_end = data.find(b"\r\n", pos)
         if line_end < 0:
             if len(data) - pos > MAX_HEADER_BYTES:
@@ -222,7 +223,7 @@ class RequestParser:
         return line_end + 2
 
     def _arguments(self, data: bytes, pos: int) -> int:
-        """Reads arguments of the request in progress; returns the position behind, -1 when it must wait."""
+        """Reads arguments of the request in progress; returns the offset after them, or -1 if incomplete."""
         end = len(data)
         while self._args_left:
             if self._bulk_bytes < 0 and self.authenticated:
@@ -248,7 +249,7 @@ class RequestParser:
         return pos
 
     def _short_words(self, data: bytes, pos: int) -> int:
-        """Reads the short arguments that stand whole from `pos` on; returns the position behind them."""
+        """Reads the complete short arguments from `pos` on; returns the offset after them."""
         args = self._args
         held = len(args)
         pos = take_words(data, pos, self._args_left, args)
@@ -257,7 +258,7 @@ class RequestParser:
         return pos
 
     def _take_large(self, word: bytes) -> None:
-        """Takes the argument that has become whole."""
+        """Appends the large argument, which is now complete."""
         self._args.append(word)
         self._args_bytes += self._bulk_bytes
         self._args_left -= 1
@@ -301,9 +302,7 @@ class RequestParser:
 
 
 def wire_length(requests: list[Request]) -> int:
-    """How many bytes these requests take on the wire when every header is canonical; 0 when one is no
-    request.
-    """
+    """The size of these requests on the wire with canonical headers; 0 if any is not a valid request."""
     length = 0
     for request in requests:
         if type(request) is not list or not request or set(map(type, request)) != _ONLY_BYTES:

@@ -1,12 +1,12 @@
-"""A buffered byte stream over trio: what a replica link needs beneath RESP.
+"""A buffered byte stream over trio: the layer below RESP on a replica link.
 
 A PSYNC handshake mixes lines (`+FULLRESYNC …`), a bulk of announced length with no trailing CRLF, a bulk that
-ends at a random mark, and then a command stream without end. Each wants a different way of reading from the
-same bytes, so the buffer is a class of its own and knows no replies; `node.resp.client` puts a reply parser
-on top.
+ends at a random marker, and then an endless command stream. Each needs a different way of reading the same
+bytes, so the buffer is a separate class that knows nothing of replies; `node.resp.client` adds the reply
+parser.
 
-Three ways to fail: ConnectError (never got there), ConnectionLost (it ended or broke), TimedOut (no answer in
-time). All are LinkError and name the peer.
+There are three failures: ConnectError (never connected), ConnectionLost (closed or broken) and TimedOut (no
+answer in time). All are LinkErrors and name the peer.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ class ConnectError(LinkError):
 
 
 class TlsFailed(ConnectError):  # noqa: N818
-    """The other end was there, and TLS could not be agreed on."""
+    """The peer was reached, but the TLS handshake failed."""
 
 
 class ConnectionLost(LinkError):  # noqa: N818  the name says what happened, like trio's Cancelled
-    """The connection ended, broke, or carried what is not RESP; it is closed."""
+    """The connection ended, broke, or carried something other than RESP; it is closed."""
 
 
 class TimedOut(LinkError):  # noqa: N818
-    """No answer in time; the connection is closed, for a late answer could be taken for the next one's."""
+    """No answer in time. The connection is closed, since a late answer could be mistaken for the next."""
 
 
 def reason_of(error: OSError) -> str:
@@ -64,7 +64,7 @@ def reason_of(error: OSError) -> str:
 
 
 class BufferedStream:
-    """Lines, exact counts and whatever is there, from one trio stream. One task reads at a time."""
+    """Reads lines, exact counts or available bytes from one trio stream. One task reads at a time."""
 
     def __init__(self, stream: trio.abc.Stream, peer: str) -> None:
         self._stream = stream
@@ -94,7 +94,7 @@ class BufferedStream:
         return line.removesuffix(b"\r")
 
     async def read_exactly(self, count: int) -> bytes:
-        """`count` bytes. Raises ConnectionLost when the stream ends before."""
+        """`count` bytes. Raises ConnectionLost if the stream ends first."""
         while len(self._buffer) < count:
             await self._fill()
         return self._take(count)
@@ -109,7 +109,7 @@ class BufferedStream:
         return self._take(min(limit_bytes, len(self._buffer)))
 
     def cut(self) -> None:
-        """Ends the connection from outside: whoever reads or sends, now or later, gets ConnectionLost."""
+        """Cuts the connection from outside: all current and later reads and sends get ConnectionLost."""
         under = self._stream.transport_stream if isinstance(self._stream, trio.SSLStream) else self._stream
         if isinstance(under, trio.SocketStream):
             with suppress(OSError):
@@ -143,8 +143,10 @@ class BufferedStream:
 
 
 class TlsClient(NamedTuple):
-    """How to speak TLS: `server_name` is told to the server (SNI) and, when the context checks names, what
-    its certificate must be for; None is the host that is connected to.
+    """TLS client settings.
+
+    `server_name` is sent as SNI, and the certificate must match it if the context checks names. None means
+    the host being connected to.
     """
 
     context: ssl.SSLContext
@@ -183,9 +185,7 @@ async def connect(
 
 
 async def _opened(host: str, port: int, local_host: str | None) -> trio.SocketStream:
-    """An address needs no look-up and has no others beside it: without what trio does for a name, connecting
-    takes less than half the time.
-    """
+    """Opens a TCP stream. An IP address skips trio's name resolution, which more than halves the time."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     if local_host is not None or not _is_address(family, host):
         return await trio.open_tcp_stream(host, port, local_address=local_host)
@@ -226,10 +226,10 @@ async def _secured(plain: trio.SocketStream, host: str, tls: TlsClient) -> trio.
 
 
 def _root(error: OSError) -> OSError:
-    """The system's own error where trio wraps those of several addresses.
+    """The underlying system error, when trio wraps the errors of several addresses.
 
-    Of several, the first that is not "no such host or route" says most: a name often resolves to an address
-    family that the machine does not have.
+    The first error other than "no such host or route" is the most informative: a name often resolves to an
+    address family that the machine does not have.
     """
     cause = error.__cause__
     causes = cause.exceptions if isinstance(cause, BaseExceptionGroup) else [cause]
