@@ -1,17 +1,16 @@
-"""Two clocks. The time of the turn is the wall's, read once before a batch of commands, so that a command
-costs no system call. The steady one is for the cluster, whose time-outs must not depend on somebody setting
-the wall clock.
+"""Two clocks. `Clock` is wall time, read once before a batch of commands so that a command costs no system
+call. `SteadyClock` is for the cluster, whose timeouts must not be affected when somebody sets the wall clock.
 """
 
 from __future__ import annotations
 
 import time
 
-from node.compiled.clock import Clock as Clock  # for all who ask the time
+from node.compiled.clock import Clock as Clock  # re-exported
 
 
 class SteadyClock:
-    """Starts at Unix time in milliseconds, then never jumps or runs back, and runs on in a suspend."""
+    """Starts at Unix time in milliseconds, never jumps or goes backwards, and counts time in suspend."""
 
     def __init__(self) -> None:
         self._offset_ms = time.time_ns() // 1_000_000 - _boot_ms()

@@ -1,13 +1,13 @@
-"""Python's cyclic garbage collector, kept from stopping the world.
+"""Keeps Python's cyclic garbage collector from stopping the world.
 
-Reference counts free almost everything here; the collector is for cycles only. But its full collections visit
-every container there is: with a million small objects in the keyspace (strings are none: they hold nothing)
-one takes 470 to 680 ms, measured, and by default there is one whenever a quarter of the objects is new.
+Reference counting frees almost everything here; the collector is only for cycles. But a full collection
+visits every container. With a million small objects in the keyspace (strings do not count: they hold no
+references) it takes a measured 470 to 680 ms, and by default it runs when a quarter of the objects are new.
 
-So what has survived two young collections is frozen: moved out of the collector's sight, to be freed by its
-reference count alone. A collection then looks at 25,000 objects at most, some 5 ms. The price is that a
-cycle is never found once it is that old; so whatever lives long and is part of one must be taken apart when
-it ends (a closed connection lets go of its session), and the keyspace must hold none.
+So objects that survive two young collections are frozen: the collector ignores them, and only reference
+counting frees them. A collection then visits at most 25,000 objects, about 5 ms. The price is that a cycle
+this old is never collected. So long-lived objects must break their cycles when they end (a closed connection
+drops its session), and the keyspace must contain no cycles.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 YOUNG_OBJECTS = 5000
-"""New containers, less those that are gone, after which the new ones are looked at."""
+"""Net number of new containers that triggers a young collection."""
 
 YOUNG_ROUNDS = 5
 _NEVER = 2**31 - 1
@@ -25,7 +25,7 @@ _NEVER = 2**31 - 1
 
 @contextmanager
 def undisturbed() -> Iterator[None]:
-    """For imports: nearly all that they make stays, and the collector would go through it again and again."""
+    """Disables the collector during imports: nearly all their objects stay, so scanning them is wasted."""
     gc.disable()
     try:
         yield
@@ -36,9 +36,9 @@ def undisturbed() -> Iterator[None]:
 
 @contextmanager
 def short_pauses() -> Iterator[None]:
-    """While this is entered no collection takes more than some milliseconds."""
+    """Within this context, no collection takes more than a few milliseconds."""
     before = gc.get_threshold()
-    gc.collect(1)  # a full one takes 20 ms, and finds some 30 objects that are garbage since the imports
+    gc.collect(1)  # a full collection takes 20 ms and finds only about 30 objects left by the imports
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS, YOUNG_ROUNDS, _NEVER)
     gc.callbacks.append(_freeze_survivors)

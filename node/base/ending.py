@@ -1,7 +1,7 @@
-"""The end of a process, without Python's own tidying.
+"""Exits the process without Python's own cleanup.
 
-Before it ends, Python looks for garbage among all objects there are and frees each, and so writes to memory
-that a fork shared with others until then. That takes ten times what is left, and nobody is there to need it.
+At exit, Python scans all objects for garbage and frees each one, which writes to pages still shared after a
+fork. That takes ten times as long as the rest of the exit, and nothing needs it.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from typing import NoReturn
 
 
 def run_to_the_end(program: Callable[[], object]) -> NoReturn:
-    """Runs a program that ends as with `sys.exit`, and the process with it.
+    """Runs a program that may end with `sys.exit`, then exits the process.
 
-    What others have registered for the end is run, and what was printed is written. An end that tells more
-    than a status, and one that has to wait for threads, is left to Python.
+    Runs the `atexit` handlers and flushes printed output. Python handles an exit that carries more than a
+    status or has to wait for threads.
     """
     status = 0
     try:
@@ -35,5 +35,5 @@ def run_to_the_end(program: Callable[[], object]) -> NoReturn:
             if stream is not None:
                 stream.flush()
     except OSError:
-        sys.exit(status)  # Python tries again, and tells of it
+        sys.exit(status)  # Python flushes again and reports the error
     os._exit(status)

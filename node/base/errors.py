@@ -12,5 +12,5 @@ class CommandError(Exception):
 
     @property
     def reply(self) -> bytes:
-        """The whole RESP error line; a line break in what the client sent is made a space."""
+        """The complete RESP error line; line breaks from the client's input become spaces."""
         return b"-" + self.text.replace(b"\r", b" ").replace(b"\n", b" ") + b"\r\n"

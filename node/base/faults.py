@@ -1,12 +1,12 @@
-"""Faults on purpose: what DEBUG FAULT makes a node suffer, for drills that have no privileges.
+"""Fault injection with DEBUG FAULT, for drills that run without privileges.
 
-Two kinds. Peers may be *cut off*: frames of the bus to and from them vanish, as in a network that loses
-everything (nobody is told, connections stay open until somebody gives up), and connections to them for
-replication, MIGRATE and migrations end and are not made. And the disk may be *slow*: each sync of the AOF or
-of nodes.conf takes so much longer. Every fault ends by itself after the time it was given: whoever asked for
-it may have died since.
+There are two kinds. Peers can be *cut off*: bus frames to and from them vanish, as with total packet loss
+(nobody is notified, and connections stay open until one side gives up). Connections to them for replication,
+MIGRATE and migrations are closed, and no new ones are made. And the disk can be *slow*: each sync of the AOF
+or of nodes.conf is delayed. Every fault ends by itself after its duration, because the client that asked for
+it may have died.
 
-A node without faults pays a look at an empty set for each frame and nothing for a command.
+Without faults, the cost is one check of an empty set per frame and nothing per command.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from typing import Protocol
 
 FOR_MS_MAX = 3_600_000
 SYNC_DELAY_MS_MAX = 60_000
-_SLICE_S = 0.05  # so that a sync that sleeps hears of the end
+_SLICE_S = 0.05  # so that a delayed sync notices when the fault ends
 
 
 class Cancellable(Protocol):
-    """A timer that can be called off."""
+    """A timer that can be cancelled."""
 
     def cancel(self) -> None: ...
 
 
 class Faults:
-    """`after` schedules a callback in so many milliseconds. `on_cut` and `on_healed` are told the peers."""
+    """`after` schedules a callback after a delay in milliseconds. `on_cut` and `on_healed` get the peers."""
 
     def __init__(self, after: Callable[[int, Callable[[], None]], Cancellable]) -> None:
         self._after = after
@@ -38,7 +38,7 @@ class Faults:
         self.on_healed: list[Callable[[frozenset[str]], None]] = []
 
     def cut_off(self, peers: frozenset[str], for_ms: int) -> None:
-        """Exactly these peers (node ids, `host:port` of clients' ports), until healed or `for_ms` is over."""
+        """Cuts off exactly these peers (node ids, client `host:port`) for `for_ms`, or until healed."""
         self.join()
         self.cut = peers
         self._timers["cut"] = self._after(for_ms, self.join)
@@ -46,7 +46,7 @@ class Faults:
             told(peers)
 
     def join(self) -> None:
-        """Nobody is cut off any more."""
+        """Ends the cut-off of all peers."""
         self._forget("cut")
         peers, self.cut = self.cut, frozenset()
         if peers:
@@ -54,27 +54,27 @@ class Faults:
                 told(peers)
 
     def slow_down(self, delay_ms: int, for_ms: int) -> None:
-        """Every sync takes `delay_ms` longer, until healed or `for_ms` is over."""
+        """Delays every sync by `delay_ms`, for `for_ms` or until healed."""
         self.speed_up()
         self.sync_delay_ms = delay_ms
         self._timers["disk"] = self._after(for_ms, self.speed_up)
 
     def speed_up(self) -> None:
-        """The disk is as fast as it is."""
+        """Ends the sync delay."""
         self._forget("disk")
         self.sync_delay_ms = 0
 
     def heal(self) -> None:
-        """No fault is left."""
+        """Ends all faults."""
         self.join()
         self.speed_up()
 
     def may_reach(self, host: str, port: int) -> bool:
-        """Whether a connection to that clients' port may be made."""
+        """Whether a connection to this client port is allowed."""
         return not self.cut or f"{host}:{port}" not in self.cut
 
     def before_sync(self) -> None:
-        """Called before each sync, in whatever thread: takes the time that a slow disk would."""
+        """Sleeps as long as a slow disk would take. Called before each sync, from any thread."""
         waited_s = 0.0
         while (left_s := self.sync_delay_ms / 1000 - waited_s) > 0:
             pause_s = min(left_s, _SLICE_S)

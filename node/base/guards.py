@@ -1,7 +1,7 @@
-"""Conditions under which requests take the dispatcher's full path, where every gate is asked.
+"""Conditions that force requests onto the dispatcher's full path, where every gate is checked.
 
-A condition has a name, so that several can hold at once and each is lifted by who set it. Those that concern
-writes only (a replica is read-only, too few replicas are there) leave reads on the fast path.
+Conditions are named, so several can hold at once and each is cleared by the code that set it. Conditions that
+affect only writes (a read-only replica, too few replicas) leave reads on the fast path.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from enum import Enum
 
 
 class Guard(Enum):
-    """Why; the value says whether reads are concerned too."""
+    """A condition; its value says whether reads are affected too."""
 
     LOADING = ("loading", True)
     LOADING_BESIDE = ("loading beside the data", False)
@@ -31,7 +31,7 @@ class Guard(Enum):
     IN_FLIGHT = ("keys in flight", False)
     IMPORTING = ("another server decides when keys expire", False)
 
-    __hash__ = object.__hash__  # that of Enum is slow, and the gates look guards up for every request
+    __hash__ = object.__hash__  # Enum's hash is slow, and the gates look up guards for every request
 
     @property
     def concerns_reads(self) -> bool:
@@ -39,7 +39,7 @@ class Guard(Enum):
 
 
 class Guards:
-    """The conditions that hold now; `on_change` are called after each change."""
+    """The active conditions. The `on_change` callbacks run after each change."""
 
     def __init__(self) -> None:
         self._held: set[Guard] = set()
@@ -57,7 +57,7 @@ class Guards:
 
     @property
     def held(self) -> AbstractSet[Guard]:
-        """Those that hold now: always the same set."""
+        """The active conditions; always the same set object."""
         return self._held
 
     def __contains__(self, guard: Guard) -> bool:
@@ -65,10 +65,10 @@ class Guards:
 
     @property
     def writes_only(self) -> bool:
-        """Whether something holds, and concerns writes only."""
+        """Whether there are active conditions and all of them affect only writes."""
         return bool(self._held) and not any(guard.concerns_reads for guard in self._held)
 
     @property
     def everything(self) -> bool:
-        """Whether something holds that concerns reads too."""
+        """Whether an active condition affects reads too."""
         return any(guard.concerns_reads for guard in self._held)

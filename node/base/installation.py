@@ -1,4 +1,4 @@
-"""What is said when a part of Shoal cannot be loaded: a compiled module is missing, or of another Python."""
+"""The error message for a compiled module that is missing or was built for another Python."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ MEND = "Install Shoal again (in a clone: make clean up)"
 
 
 def explain(failed: ImportError) -> str:
-    """One line for who started the program."""
+    """A one-line message for the user who started the program."""
     what = str(failed) or "a module cannot be loaded"
     return f"Shoal cannot run: {what.replace(os.linesep, ' ')}. {MEND}"

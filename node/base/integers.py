@@ -1,4 +1,4 @@
-"""The one rule for which byte strings are integers, and the bounds of an integer here."""
+"""The single rule for which byte strings are integers, and the integer bounds."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _LONGEST = len(b"-9223372036854775808")
 
 
 def parse_integer(data: bytes) -> int | None:
-    """The signed 64-bit integer whose canonical decimal form `data` is, or None when it is none.
+    """Parses a signed 64-bit integer in canonical decimal form; None for anything else.
 
     Canonical: an optional `-`, then digits with no leading zero; no `+`, no spaces, no `-0`.
     """

@@ -1,6 +1,6 @@
-"""Random numbers for what clients ask to be random (SPOP, RANDOMKEY and their kin): quick, not secret.
+"""Random numbers for commands such as SPOP and RANDOMKEY: fast, not cryptographically secure.
 
-A forked process has a sequence of its own, so that nodes that were started together choose differently.
+A forked process is reseeded, so that nodes started together choose differently.
 """
 
 from __future__ import annotations

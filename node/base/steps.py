@@ -1,4 +1,4 @@
-"""Work in steps, so that others may have their turns in between: a generator that pauses where it can."""
+"""Long work split into steps so that other work can run in between: a generator that yields where it can."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Steps: TypeAlias = Generator[None, None, T]
 
 
 def at_once(steps: Steps[T]) -> T:
-    """Runs `steps` to their end while everybody waits, and gives their result."""
+    """Runs `steps` to completion without yielding, and returns the result."""
     while True:
         try:
             next(steps)

@@ -1,7 +1,7 @@
-"""Text files as people, editors and Windows save them → UTF-8 with line feeds: the one place for it.
+"""The one place that converts text files, as editors and Windows save them, to UTF-8 with line feeds.
 
-A byte-order mark says what a file is, and so do the NUL bytes of UTF-16, which no configuration holds
-otherwise. Bytes that are no UTF-8 stay as they are: redis.conf may hold any, in passwords too.
+The encoding is detected from a byte-order mark or from the NUL bytes of UTF-16, which no configuration
+contains otherwise. Invalid UTF-8 is left unchanged: redis.conf may contain any bytes, even in passwords.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import codecs
 import re
 
-# The longer marks first: that of UTF-32 begins with that of UTF-16.
+# Longer marks first: the UTF-32 mark starts with the UTF-16 mark.
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -51,13 +51,14 @@ def _from(data: bytes, encoding: str) -> bytes:
 
 
 def _line_feeds(text: bytes) -> bytes:
-    """Lines may end with CR LF, and those of a file without any LF with CR."""
+    """Converts CR LF to LF; in a file without any LF, converts CR."""
     return text.replace(b"\r\n", b"\n") if b"\n" in text else text.replace(b"\r", b"\n")
 
 
 def lookalike(line: bytes) -> str:
-    """What is wrong with a line without straight quotes that was copied from a web page or a word processor:
-    characters that look like blanks or quotes, and are none. Empty for nothing.
+    """Describes a character that only looks like a blank or a quote; empty if there is none.
+
+    For a line without straight quotes, which may have been copied from a web page or a word processor.
     """
     if found := _BLANK_LOOKALIKE.search(line):
         code = f"U+{ord(found.group().decode()):04X}"

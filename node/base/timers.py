@@ -1,7 +1,7 @@
-"""Callbacks at a time: what waits for a deadline (blocked clients, pauses, expiring keys) hangs here.
+"""Timed callbacks, for everything with a deadline: blocked clients, pauses, expiring keys.
 
-One task sleeps until the earliest deadline; scheduling an earlier one wakes it. After the callbacks of a
-moment `settle` is called, so that replies and propagation they caused leave at once.
+One task sleeps until the earliest deadline; scheduling an earlier one wakes it. `settle` is called after each
+batch of due callbacks, so that the replies and propagation they caused are sent at once.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from collections.abc import Callable
 import trio
 
 from node.base.clock import Clock
-from node.compiled.timers import Timer as Timer  # for all who have timers
+from node.compiled.timers import Timer as Timer  # re-exported
 from node.compiled.timers import Timetable
 
 
 def next_second() -> float:
-    """On trio's clock. What is done every second is done then, so that an idle node wakes up once for all."""
+    """The next full second on trio's clock. All per-second work runs then, so an idle node wakes once."""
     return trio.current_time() // 1 + 1
 
 
 class Timers(Timetable):
-    """Calls what is due. Times are Unix time in milliseconds."""
+    """Runs callbacks when they are due. Times are Unix time in milliseconds."""
 
     def __init__(self, clock: Clock, settle: Callable[[], None]) -> None:
         super().__init__()
@@ -30,13 +30,13 @@ class Timers(Timetable):
         self._sleep: trio.CancelScope | None = None
 
     def wake(self) -> None:
-        """A timer is due before the task would wake up."""
+        """Wakes the task, because a timer is due before its sleep ends."""
         if self._sleep is not None:
             self._sleep.cancel()
             self._sleep = None
 
     def run_due(self, now_ms: int) -> bool:
-        """Calls what is due; whether anything was."""
+        """Runs the due callbacks; True if there were any."""
         called = False
         while (callback := self.take_due(now_ms)) is not None:
             callback()

@@ -1,4 +1,4 @@
-"""Words and quotes of a line: redis.conf, inline commands, redis-cli."""
+"""Splits and quotes the arguments of a line, as in redis.conf, inline commands and redis-cli."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def _single(line: bytes, at: int, parts: list[bytes]) -> int | None:
 
 
 def quote(word: bytes) -> bytes:
-    """In double quotes, such that split_words gives it back."""
+    """Double-quotes `word` so that `split_words` restores it."""
     out = bytearray(b'"')
     for byte in word:
         if byte in _UNESCAPES:

@@ -1,4 +1,4 @@
-"""Versions: ours, and those of the Redis and the Valkey whose commands we have (what INFO and HELLO say)."""
+"""Our version, and the Redis and Valkey versions whose commands we implement (shown by INFO and HELLO)."""
 
 from __future__ import annotations
 
