@@ -1,7 +1,7 @@
-"""The digest of a value: what DEBUG DIGEST-VALUE tells, by which redis-cli sees that two nodes hold the same.
+"""A value's digest for DEBUG DIGEST-VALUE, which redis-cli uses to check that two nodes hold the same data.
 
-Twenty bytes that begin as zeros. What has an order is *mixed* in: the SHA-1 of the data is xored to the
-digest and the SHA-1 of that takes its place. What has none is xored in, each element as a digest of its own.
+The digest is twenty bytes, initially zero. Ordered data is *mixed* in: its SHA-1 is xored into the digest,
+and the digest is replaced by its own SHA-1. Unordered data is xored in, each element as a separate digest.
 
 Source: debug.c of Redis 7.0. (Later versions write scores with as few digits as are needed, so scores like
 0.1 give other digests there.)
@@ -37,17 +37,17 @@ def _mixed(digest: int, parts: Iterable[bytes]) -> int:
 
 
 def mixed(digest: bytes, part: bytes) -> bytes:
-    """The digest with something in it whose place counts."""
+    """Mixes `part` into the digest, so that order matters."""
     return _mixed(int.from_bytes(digest, "big"), [part]).to_bytes(20, "big")
 
 
 def xored(digest: bytes, part: bytes) -> bytes:
-    """The digest with something in it that has no place."""
+    """Xors `part` into the digest, so that order does not matter."""
     return (int.from_bytes(digest, "big") ^ _sum(part)).to_bytes(20, "big")
 
 
 def value_digest(value: Value, *, expires: bool, start: bytes = ABSENT) -> bytes:
-    """The twenty bytes; `expires` says whether the key has a deadline, `start` is what was before."""
+    """The value's digest. `expires` says whether the key has a deadline; `start` is the digest so far."""
     kind, ordered, elements = _content(value)
     digest = _mixed(int.from_bytes(start, "big"), [kind.to_bytes(4, "big"), *ordered])
     for element in elements:
@@ -93,7 +93,7 @@ def _entries(value: Stream) -> Iterable[bytes]:
 
 
 def _vectors(value: Vectors) -> int:
-    """As the module of Redis 8 adds it up that has vector sets there."""
+    """The digest as computed by the vector set module of Redis 8."""
     digest = _sum(_mixed(0, [b"%d" % len(value), b"%d" % value.dimensions]).to_bytes(20, "big"))
     for name, vector, attributes in value.entries():
         parts = [vector, name, attributes] if attributes else [vector, name]
@@ -102,8 +102,8 @@ def _vectors(value: Vectors) -> int:
 
 
 def _places(value: Array) -> Iterable[bytes]:
-    """What stands at each index. redis-server takes a minute for a gap of ten million; of longer ones than it
-    is likely to be asked for we tell the length.
+    """The value at each index. A gap longer than redis-server is likely to be given is replaced by its
+    length: redis-server takes a minute for a gap of ten million.
     """
     behind = 0
     for index, text in value:

@@ -1,20 +1,19 @@
 r"""Redis's glob patterns: `*` any bytes, `?` one byte, `[ab]` `[^ab]` `[a-z]` one of a class, `\` escapes.
 
 Every element but `*` matches exactly one byte, so a pattern is a list of runs of elements between stars. Each
-run is matched at the first place where it fits, and a match is never tried again further to the right: that
-is what makes the time grow with the product of the two lengths at most, where plain backtracking grows
-exponentially with the stars.
+run is matched at the first position where it fits, and is never retried further to the right. So the time is
+at most proportional to the product of the two lengths, whereas plain backtracking is exponential in the
+number of stars.
 
-A pattern is read once, in a time that grows with its length. Those of few elements become a regular
-expression; to compile a long one would take longer than most searches, so its runs are looked for by
-`_by_places`. A pattern that is longer than a string costs that string nothing.
+A pattern is parsed once, in linear time. A pattern with few elements becomes a regular expression. Compiling
+a long one would take longer than most searches, so `by_places` searches for its runs instead. A string that
+is too short for the pattern is rejected at no cost.
 
-Edges, as in redis-server (command KEYS):
+Edge cases, as in redis-server (command KEYS):
 - the empty string matches the empty pattern only, not even `*`;
-- a class that is not closed ends with the pattern; `[^` is any byte, `[]` none;
-- in a class, `]` ends it even as its first member, a backslash takes the next byte in its case even with
-  `nocase`,
-  and `a-]` is a range; ranges are compared as signed chars, and their ends may be swapped.
+- an unclosed class ends with the pattern; `[^` matches any byte, and `[]` matches nothing;
+- in a class, `]` ends it even as its first member, an escaped byte is case-sensitive even with `nocase`, and
+  `a-]` is a range; ranges are compared as signed chars, and their ends may be swapped.
 """
 
 from __future__ import annotations
@@ -25,8 +24,8 @@ from functools import lru_cache
 
 Matcher = Callable[[bytes], bool]
 
-_REGEX_ELEMENTS = 256  # more of them are not made a regular expression
-_KEPT_BYTES = 256  # matchers of longer patterns are not kept: they would keep their memory
+_REGEX_ELEMENTS = 256  # a pattern with more elements is not compiled to a regular expression
+_KEPT_BYTES = 256  # matchers of longer patterns are not cached, to save memory
 
 _TOKEN = re.compile(
     rb"(?P<star>\*+)|(?P<any>\?+)|\[(?P<not>\^?)(?P<members>(?:\\.|[^\]\\]-.|[^\]])*+)\]?|\\(?P<escaped>.)"
@@ -40,9 +39,9 @@ _DASH, _ESCAPE = b"-\\"
 _FOLD = bytes.maketrans(bytes(range(65, 91)), bytes(range(97, 123)))
 
 Element = int
-"""The bytes that it matches, each as the bit of that number."""
+"""A bit mask of the bytes that the element matches."""
 Runs = list[list[Element]]
-"""What stands between the stars: one run when there is no star."""
+"""The elements between the stars: a single run if there is no star."""
 
 _ANY: Element = (1 << 256) - 1
 _CAPITALS: Element = (1 << 91) - (1 << 65)
@@ -73,7 +72,7 @@ _kept = lru_cache(maxsize=512)(_compile)
 
 
 def parse(pattern: bytes, nocase: bool) -> Runs:
-    """What a pattern consists of."""
+    """Splits a pattern into its runs."""
     letters = _BOTH_CASES if nocase else _ONE
     runs: Runs = [[]]
     for token in _TOKEN.finditer(pattern):
@@ -90,7 +89,7 @@ def parse(pattern: bytes, nocase: bool) -> Runs:
 
 
 def _class(text: bytes, nocase: bool, *, negated: bool) -> Element:
-    """The class with these members. Ranges are bits in the order of signed chars until they are together."""
+    """The element for a class with these members. Ranges are collected in signed-char order, then rotated."""
     exact = ranges = 0
     for member in set(_MEMBER.findall(text)):
         first, last = member[0], member[-1]
@@ -103,7 +102,7 @@ def _class(text: bytes, nocase: bool, *, negated: bool) -> Element:
         if low <= high:
             ranges |= (1 << high + 1) - (1 << low)
     members = (ranges >> 128 | ranges << 128) & _ANY
-    if nocase:  # a capital is there if its small letter is
+    if nocase:  # an upper-case letter is a member if its lower-case letter is
         members = members & ~_CAPITALS | members >> 32 & _CAPITALS
     return _ANY & ~(members | exact) if negated else members | exact
 
@@ -112,12 +111,12 @@ def _class(text: bytes, nocase: bool, *, negated: bool) -> Element:
 
 
 def _text_of(run: list[Element]) -> bytes | None:
-    """The one text that a run matches, if there is but one."""
+    """The literal text of a run, or None if it matches more than one text."""
     return b"".join(map(_TEXTS.__getitem__, run)) if all(element in _TEXTS for element in run) else None
 
 
 def _by_text(before: bytes, text: bytes, behind: bytes) -> Matcher:
-    """The fast way for patterns that are a text with stars at its ends."""
+    """The fast path for a literal text with optional stars at its ends."""
     if before and not text:
         return lambda string: string != b""
     if before and behind:
@@ -152,7 +151,7 @@ def _element_regex(element: Element) -> bytes:
 
 
 def by_places(runs: Runs) -> Matcher:
-    """Each run is looked for at all places of a string at once, which are the bits of one integer."""
+    """A matcher that tests each run at all positions of a string at once, as the bits of one integer."""
     first, *others = runs
     shortest = sum(map(len, runs))
 
@@ -178,12 +177,12 @@ def by_places(runs: Runs) -> Matcher:
 
 
 def _begins(string: bytes, at: int, run: list[Element]) -> bool:
-    """Whether a run fits at a place, behind which the string is long enough."""
+    """Whether a run matches at offset `at`. The string must be long enough."""
     return all(element >> string[place] & 1 for place, element in enumerate(run, at))
 
 
 def _find(string: bytes, start: int, run: list[Element], bits: dict[Element, int]) -> int:
-    """The first place from `start` on where a run fits, or -1. `bits` keeps what was asked."""
+    """The first offset from `start` on where a run matches, or -1. `bits` caches each element's matches."""
     text = _text_of(run)
     if text is not None:
         return string.find(text, start)

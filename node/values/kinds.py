@@ -1,8 +1,7 @@
-"""What commands ask of a value of any type: its name, its encoding, a copy.
+"""Operations on a value of any type: its type name, its encoding, a copy.
 
-Strings are stored as they are (`bytes`, `int` for those that are an integer, `bytearray` for long ones that
-were changed, see `strings.py`); a value of any other type is an object of a class that answers for itself
-(`Collection`).
+Strings are plain `bytes`, `int` for integers, or `bytearray` for long modified strings: see `strings.py`. A
+value of any other type is an object that implements these operations itself (`Collection`).
 
 Source: the pages of TYPE and OBJECT ENCODING.
 """
@@ -12,7 +11,7 @@ from __future__ import annotations
 from typing import ClassVar, Protocol, TypeAlias
 
 EMBSTR_BYTES_MAX = 44
-"""Strings up to here are one allocation in Redis, and OBJECT ENCODING calls them embstr."""
+"""Strings up to this length are one allocation in Redis, and OBJECT ENCODING calls them embstr."""
 
 
 class Collection(Protocol):
@@ -25,7 +24,7 @@ class Collection(Protocol):
         """As OBJECT ENCODING answers."""
 
     def copy(self) -> Collection:
-        """A value of its own with the same content."""
+        """An independent copy."""
 
 
 Value: TypeAlias = bytes | int | bytearray | Collection
@@ -44,5 +43,5 @@ def encoding(value: Value) -> bytes:
 
 
 def copy(value: Value) -> Value:
-    """A value that does not change with this one."""
+    """A copy that is unaffected by changes to `value`."""
     return value if isinstance(value, (bytes, int)) else value.copy()

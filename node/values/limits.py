@@ -1,9 +1,10 @@
-"""How long strings may be, and up to where collections are stored compactly: the directives *-max-listpack-*,
-set-max-intset-entries, stream-node-max-*, stream-idmp-*, hll-sparse-max-bytes, array-* and
-proto-max-bulk-len; and how DUMP writes values: rdbcompression, rdb-field-expiry.
+"""Size limits for strings and compact collections, and the settings of DUMP.
 
-They can change while the node runs, so every operation that may make a collection grow gets the limits of the
-moment. A collection that was converted under tighter limits stays as it is.
+The limits are the directives *-max-listpack-*, set-max-intset-entries, stream-node-max-*, stream-idmp-*,
+hll-sparse-max-bytes, array-* and proto-max-bulk-len. DUMP follows rdbcompression and rdb-field-expiry.
+
+They can change at run time, so every operation that may grow a collection gets the current limits. A
+collection that was converted under tighter limits stays as it is.
 
 Source: redis.conf of Redis 7.2, "ADVANCED CONFIG"; quicklist.c for what the limit of lists means.
 """
@@ -13,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 _NODE_BYTES = (4096, 8192, 16384, 32768, 65536)
-# What a limit on entries does not limit: an entry may be long.
+# The byte limit that applies with a limit on entries, since an entry may be long.
 _SAFE_BYTES = 8192
 _STREAM_BYTES = 1 << 30
 _UNLIMITED = (1 << 63) - 1
@@ -21,12 +22,13 @@ _UNLIMITED = (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Entries (fields, members) and bytes of one entry; `list_max_listpack_size` is entries when positive,
-    and 4, 8, 16, 32, 64 KB in all for -1 to -5.
+    """Limits on entries (fields, members) and on the bytes of one entry. `list_max_listpack_size` counts
+    entries if positive; -1 to -5 mean 4, 8, 16, 32 and 64 KB in total.
 
-    What follows from that for lists is worked out once: entries and bytes (the listpack's header included) of
-    a listpack, and those at which a quicklist that shrinks becomes one again: half, so that a list at the
-    limit does not go to and fro. So is what follows for nodes of streams, where 0 is no limit.
+    The derived limits for lists are computed once: the entries and bytes (including the header) of a
+    listpack, and the sizes at which a shrinking quicklist becomes a listpack again. Those are half the limit,
+    so that a list at the limit does not flip back and forth. The limits for stream nodes are derived too; 0
+    means no limit there.
     """
 
     list_max_listpack_size: int = -2

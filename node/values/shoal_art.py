@@ -1,4 +1,4 @@
-"""The picture of LOLWUT: a shoal of fish, the nearer the more of each."""
+"""The picture for LOLWUT: a shoal of fish, the nearer ones drawn larger."""
 
 from __future__ import annotations
 

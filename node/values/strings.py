@@ -1,5 +1,7 @@
-"""Strings as Python code gets them: `bytes`, `int` where one was set to the canonical form of an integer,
-`bytearray` where a long one was changed in part. The engine keeps them: see node/engine/strings.
+"""String values as Python code sees them. The engine stores them: see node/engine/strings.
+
+A string is `bytes`, `int` if it was set to an integer in canonical form, or `bytearray` if it is long and was
+partly modified.
 """
 
 from __future__ import annotations
@@ -13,5 +15,5 @@ TYPES = frozenset((bytes, int, bytearray))
 
 
 def as_bytes(value: String) -> bytes:
-    """The string itself, to be kept."""
+    """The string as `bytes`, safe to keep."""
     return b"%d" % value if isinstance(value, int) else bytes(value)
