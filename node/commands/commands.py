@@ -1,4 +1,4 @@
-"""COMMAND: the table of commands, told to clients."""
+"""COMMAND: describes the command table to clients."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def _of_all(
     call: Call,
     describe: Callable[[list[Command], Encoder], Iterator[bytes]],
 ) -> bytes | Block:
-    """Cached, because cluster clients send COMMAND whenever they connect, and redis-cli COMMAND DOCS."""
+    """Cached, because cluster clients send COMMAND when they connect, and redis-cli sends COMMAND DOCS."""
     kept, name = table.descriptions, (describe, call.reply.version)
     if name in kept:
         return kept[name]
@@ -86,7 +86,7 @@ def docs(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> b
     complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
 def list_(table: Table, _call: Call, argv: list[bytes]) -> bytes:
-    """Names the commands, all or those that a filter lets pass."""
+    """Lists the names of all commands, or of those that match a filter."""
     if len(argv) == 2:
         return bulks(each.title for each in table.walk())
     if len(argv) != 5 or argv[2].upper() != b"FILTERBY":

@@ -71,7 +71,7 @@ def graph(latency: Latency, call: Call, argv: list[bytes]) -> bytes:
     needs=Latency,
 )  # fmt: skip
 def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
-    """Returns a report on spikes for people."""
+    """Returns a human-readable report on latency spikes."""
     return call.reply.verbatim(latency.doctor().encode())
 
 
@@ -83,14 +83,14 @@ def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
 def histogram(
     table: Table, timing: Timing, replies: LongReplies, call: Call, argv: list[bytes]
 ) -> bytes | Block:
-    """Returns how many calls of commands took how long, cumulated."""
+    """Returns the cumulative latency distribution of commands."""
     told = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
     head = call.reply.map_head(len(told))
     return replies.each(call.session, head, told, lambda each: bulk(each.title) + _distribution(call, each))
 
 
 def _named(table: Table, names: list[bytes]) -> list[Command]:
-    """A container stands for itself and all its subcommands; a name that is not known for nothing."""
+    """A container name selects the container and all its subcommands; unknown names are ignored."""
     if not names:
         return table.called()
     found: dict[Command, None] = {}
