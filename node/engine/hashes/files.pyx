@@ -87,8 +87,9 @@ cdef void _save_packed_by_time(const char* record, Saving* to) noexcept nogil:
 
 
 cdef void _save_fields(const char* record, Saving* to, int code, int64_t earliest_ms) noexcept nogil:
-    """Writes fields, resuming at the position saved in `to`."""
-    cdef Py_ssize_t left = STEP_ELEMENTS if to.in_steps else hash_length(record)
+    """Writes fields, resuming at the position saved in `to`. A small hash has no such position and is written at once."""
+    cdef bint in_steps = to.in_steps and is_big(record)
+    cdef Py_ssize_t left = STEP_ELEMENTS if in_steps else hash_length(record)
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, record, 0)
@@ -105,7 +106,7 @@ cdef void _save_fields(const char* record, Saving* to, int code, int64_t earlies
         if code == VALKEY_HASH:
             write_time(&to.out, field.deadline_ms or -1)
         left -= 1
-    to.goes_on = to.goes_on and to.in_steps
+    to.goes_on = to.goes_on and in_steps
     to.bucket, to.place = cursor.bucket, cursor.place
 
 

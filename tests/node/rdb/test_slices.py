@@ -6,6 +6,7 @@ import json
 from collections.abc import Generator
 from contextlib import suppress
 from functools import cache
+from itertools import islice
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -102,6 +103,17 @@ def test_a_file_has_them_in_bounded_pieces(name: str) -> None:
     pieces = [*writer.table(Table({b"before": b"x", b"large": value, b"behind": b"y"})), writer.end()]
     assert max(map(len, pieces)) < 200_000
     assert dump_payload(value, compress=False)[1:-10] in b"".join(pieces)
+
+
+@pytest.mark.parametrize("field_expiry", FieldExpiry)
+@pytest.mark.parametrize("count", [_STEP_ELEMENTS - 1, _STEP_ELEMENTS, 500])
+def test_a_small_hash_with_more_fields_than_a_step(count: int, field_expiry: FieldExpiry) -> None:
+    value = Hash.from_pairs([(name, b"v") for name in _names(count)], DEFAULT)
+    value.set_deadline(b"name:1", 2_000_000_000_000)
+    steps = dump_slices(value, field_expiry)
+    assert sum(1 for _ in islice(steps, 100)) < 100, "it does not end"
+    payload = b"".join(_run(dump_slices(value, field_expiry))[0])
+    assert payload == dump_payload(value, compress=False, field_expiry=field_expiry)
 
 
 @pytest.mark.parametrize("field_expiry", FieldExpiry)
