@@ -81,7 +81,9 @@ cdef int _only_slot(const char* pattern, size_t size) noexcept nogil:
         if pattern[at] == c"{" and tag == size:
             tag = at
         elif pattern[at] == c"}" and tag < at:
-            return slot_of(pattern, at + 1)
+            if at > tag + 1:
+                return slot_of(pattern, at + 1)
+            tag = size + 1  # after `{}` the whole key is hashed
     return slot_of(pattern, size)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 from types import SimpleNamespace
 
 import hiredis
@@ -204,3 +205,13 @@ def test_randomkey_on_a_replica_where_everything_is_over(client, advance):
     client.node.policy.expires = False
     advance(11)
     assert client.call("RANDOMKEY") == b"over"
+
+
+@pytest.mark.parametrize("pattern", ["{}foo", "{}*", "{}fo?", "{}{tag}*", "a{}b"])
+def test_empty_braces_in_a_pattern_are_no_hash_tag(client, pattern):
+    keys = ["{}foo", "{}{tag}1", "{}{tag}2", "a{}b", "{tag}1"]
+    for key in keys:
+        client.call("SET", key, "v")
+    expected = sorted(key.encode() for key in keys if fnmatch.fnmatchcase(key, pattern))
+    assert sorted(client.call("KEYS", pattern)) == expected
+    assert sorted(client.call("SCAN", 0, "MATCH", pattern, "COUNT", 100)[1]) == expected
