@@ -7,7 +7,7 @@ new key. CAS, which makes Redis search for neighbours in a thread, has no effect
 Source: Redis 8's pages of these commands, and its replies.
 """
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from node.engine.command cimport whole
 from node.engine.memory cimport allocate, free
@@ -22,7 +22,7 @@ from node.engine.vectors.nodes cimport (
     BITS, BYTES, FLOATS, LINKS_MAX, Graph, Point, attributes_of, node_at, peak_at, restore, vector_at,
 )
 from node.engine.vectors.value cimport (
-    VectorSet, add_vector, find_member, new_vector_set, node_of, place_of_member, remove_vector, set_attributes,
+    MATRIX_MAX, VectorSet, add_vector, find_member, new_vector_set, node_of, place_of_member, remove_vector, set_attributes,
     vector_set,
 )
 
@@ -121,6 +121,8 @@ cdef int _add(Request request, Given* given, int name) noexcept nogil:
     if not _read_options(request, name + 1, &options) or find_vector_set(request, &key, 1) == REFUSED:
         return 0
     if key.record == NULL:
+        if <uint64_t> given.reduced * given.dimensions > MATRIX_MAX:
+            return request.refuse(b"ERR REDUCE is too large: the dimensions before and after it may multiply to at most 134217728")
         set = new_vector_set(
             options.form, given.reduced if given.reduced else given.dimensions, given.dimensions if given.reduced else 0,
             <uint32_t> options.links

@@ -60,3 +60,11 @@ def test_who_watches_a_set_learns_of_changes(client: Any, new_client: Callable[[
         client.call("MULTI")
         client.call("PING")
         assert client.call("EXEC") is None
+
+
+def test_a_reduction_too_large_to_be_saved_is_refused(client):
+    """Files hold its matrix, and one of more than 512 MB could not be loaded again."""
+    vector = bytes(4 * 65536)
+    assert "at most" in client.error("VADD", "wide", "REDUCE", 2049, "FP32", vector, "member")
+    assert client.call("EXISTS", "wide") == 0
+    assert client.call("VADD", "wide", "REDUCE", 2048, "FP32", vector, "member") == 1
