@@ -6,7 +6,7 @@ All are the same search with different syntax. Members are returned cell by cell
 along the way, because a search of the whole world may find millions.
 """
 
-from libc.stdint cimport INT32_MAX, INT64_MIN, int64_t
+from libc.stdint cimport UINT32_MAX, INT32_MAX, INT64_MIN, int64_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport qsort
 
@@ -268,7 +268,7 @@ cdef void _find(Search* search) noexcept nogil:
     if search.count and not search.any and not search.order:
         search.order = ASCENDING
     # Once there are more than `most` results, those beyond COUNT are dropped.
-    most = 4 * <size_t> search.count + FIRST_ROOM if search.count else <size_t> -1
+    most = 4 * <size_t> search.count + FIRST_ROOM if 0 < search.count <= UINT32_MAX else <size_t> -1
     scores.low_open, scores.high_open = False, True
     for nth in range(find_cells(&search.shape, cells)):
         scores.low, scores.high = <double> cells[nth].low, <double> cells[nth].high

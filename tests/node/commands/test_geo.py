@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import random
+import time
+
 import pytest
 
 from node.keyspace.changes import EventClass
@@ -75,3 +78,18 @@ def test_any_looks_no_further_than_it_must(client):
     found = client.call("GEOSEARCH", "g", *NEAR, "COUNT", 300, "ANY")
     assert len(found) == len(set(found)) == 300
     assert client.call("GEOSEARCH", "g", *NEAR)[:300] == found
+
+
+@pytest.mark.parametrize("count", [(1 << 63) - 1, 1 << 62, (1 << 62) + 1])
+def test_a_huge_count_costs_no_more_than_none(client, count):
+    rng = random.Random(1)
+    client.call("GEOADD", "g", *[word for nth in range(3000) for word in (rng.random(), rng.random(), nth)])
+
+    def search(*options):
+        began_s = time.thread_time()
+        found = client.call("GEOSEARCH", "g", "FROMLONLAT", 0, 0, "BYRADIUS", 500, "km", "ASC", *options)
+        return found, time.thread_time() - began_s
+
+    (whole, whole_s), (counted, counted_s) = search(), search("COUNT", count)
+    assert counted == whole
+    assert counted_s < 20 * whole_s
