@@ -94,7 +94,7 @@ def script_load(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def script_exists(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
     """Returns for each SHA-1 whether the node knows such a script."""
-    return array([ONE if name in scripting.scripts.by_name else ZERO for name in argv[2:]])
+    return array([ONE if name.lower() in scripting.scripts.by_name else ZERO for name in argv[2:]])
 
 
 @command(
@@ -134,7 +134,7 @@ declare_kill(b"SCRIPT|KILL", "2.6.0", "Ends the running script, if it has not wr
 )  # fmt: skip
 def script_show(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
     """Shows the text of a server-side Lua script in the script cache."""
-    script = scripting.scripts.by_name.get(argv[2])
+    script = scripting.scripts.by_name.get(argv[2].lower())
     if script is None:
         raise CommandError(b"NOSCRIPT No matching script.")
     return bulk(script.text)

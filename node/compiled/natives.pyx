@@ -182,12 +182,18 @@ cdef Native native_of(spec):
     return native
 
 
+cdef inline uint64_t _lowered(uint64_t eight) noexcept:
+    """Eight bytes with A to Z in lower case. The two sums carry into a byte's top bit from `A` on, and after `Z`."""
+    cdef uint64_t ones = 0x0101010101010101
+    cdef uint64_t low = eight & ones * 0x7F
+    return eight | ((low + ones * (128 - 65)) & ~(low + ones * (127 - 90)) & ~eight & ones * 0x80) >> 2
+
+
 cdef inline void _fold(const char* name, size_t size, uint64_t* text) noexcept:
     """Packs up to 16 letters, case-folded, into two integers."""
     text[0] = text[1] = 0
     memcpy(text, name, size)
-    text[0] |= <uint64_t> 0x2020202020202020
-    text[1] |= <uint64_t> 0x2020202020202020
+    text[0], text[1] = _lowered(text[0]), _lowered(text[1])
 
 
 cdef inline size_t _place(const uint64_t* text) noexcept:

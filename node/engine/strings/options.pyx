@@ -89,9 +89,9 @@ cdef bint _read_digest(Request request, int word, uint64_t* digest) noexcept nog
         return False
     digest[0] = 0
     for at in range(DIGEST_DIGITS):
-        digit = request.words[word][at] | 0x20
-        if c"a" <= digit <= c"f":
-            digit -= c"a" - 10
+        digit = request.words[word][at]
+        if c"a" <= digit | 0x20 <= c"f":
+            digit = (digit | 0x20) - c"a" + 10
         elif c"0" <= digit <= c"9":
             digit -= c"0"
         else:

@@ -450,3 +450,10 @@ def test_commands_by_any_spelling(client: Any) -> None:
     assert "Wrong number of args" in client.error("EVAL", "return redis.call('GET')", 0)
     assert "Unknown Redis command" in client.error("EVAL", "return redis.call('NO', 'k')", 0)
     assert "not allowed from script" in client.error("EVAL", "return redis.call('SUBSCRIBE', 'k')", 0)
+
+
+def test_a_sha_is_known_in_either_case(client: Any) -> None:
+    name = client.call("SCRIPT", "LOAD", "return 1").upper()
+    assert client.call("EVALSHA", name, 0) == 1
+    assert client.call("SCRIPT", "EXISTS", name) == [1]
+    assert client.call("SCRIPT", "SHOW", name) == b"return 1"

@@ -292,3 +292,12 @@ def test_a_changed_string_is_no_integer_for_object_encoding(client):
         assert client.call("OBJECT", "ENCODING", "k") == b"raw", change
         assert isinstance(client.call("INCR", "k"), int)
         assert client.call("OBJECT", "ENCODING", "k") == b"int"
+
+
+def test_control_characters_are_no_digits_of_a_digest(client):
+    client.call("SET", "k", "value")
+    digest = client.call("DIGEST", "k")
+    forged = bytes(byte - 0x20 if byte <= ord("9") else byte for byte in digest)
+    assert forged != digest
+    assert client.call("DELEX", "k", "IFDEQ", forged) == 0
+    assert client.call("DELEX", "k", "IFDEQ", digest.upper()) == 1
