@@ -16,6 +16,7 @@ import select
 import socket
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Protocol
 
 import trio
@@ -183,12 +184,12 @@ class Bus:
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
-            await self._may_accept.acquire()
-            self._may_accept.release()
             await trio.lowlevel.wait_readable(listener)
+            await self._may_accept.acquire()
             try:
                 peer, address = listener.accept()
             except OSError as failed:
+                self._may_accept.release()
                 if failed.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
                     await trio.sleep(0.1)
                 continue
@@ -196,9 +197,9 @@ class Bus:
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             secured = self._secure(peer, opened=False)
             if secured is None:
+                self._may_accept.release()
                 self._begin(peer, address[0], peer.getsockname()[0])
             else:
-                self._may_accept.acquire_nowait()
                 self._start(self._welcome, secured, address[0], peer.getsockname()[0])
 
     def _begin(self, peer: socket.socket | TlsSocket, peer_ip: str, local_ip: str) -> None:
@@ -255,8 +256,8 @@ class Bus:
     async def _connected(self, link: BusLink, ip: str, port: int) -> int:
         """Connects; returns 0 or the errno."""
         family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-        link.socket = peer = socket.socket(family, socket.SOCK_STREAM)
         try:
+            link.socket = peer = socket.socket(family, socket.SOCK_STREAM)
             peer.setblocking(False)
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             source = self._source_address()
@@ -310,8 +311,8 @@ class Bus:
         try:
             while link.out:
                 await trio.lowlevel.wait_writable(peer)
-                sent = peer.send(link.out[: 1 << 20])
-                del link.out[:sent]
+                with suppress(BlockingIOError):  # TLS, after a partial send: repeat the same bytes
+                    del link.out[: peer.send(link.out[: 1 << 20])]
         except (OSError, trio.ClosedResourceError):
             link.out.clear()
         finally:

@@ -10,6 +10,7 @@ import select
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 import hiredis
@@ -38,7 +39,8 @@ class Connection:
     """One connection, which starts connecting on construction. Requests are queued until it is open.
 
     `on_open` is called when it opens. `on_end` is called once, with an errno, if it ends other than by
-    `close`. Unsolicited data (channel messages) goes to `on_message`.
+    `close`. Unsolicited data (channel messages) goes to `on_message`. `after` calls back after a delay in
+    seconds.
     """
 
     def __init__(
@@ -47,6 +49,7 @@ class Connection:
         address: tuple[str, int],
         source_ip: str,
         secure: Callable[[socket.socket], TlsSocket | None],
+        after: Callable[[float, Callable[[], None]], None],
         on_open: Callable[[], None],
         on_end: Callable[[int], None],
         on_message: OnReply | None = None,
@@ -63,10 +66,15 @@ class Connection:
         self._is_shaking = False
         self._mask = select.EPOLLIN
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-        plain = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
-        self._plain = plain
-        self._socket: socket.socket | TlsSocket | None = plain
+        self._socket: socket.socket | TlsSocket | None = None
         self._failure = 0
+        self._is_closed = False
+        try:
+            plain = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        except OSError as failed:  # no descriptor is left, so no event will report the failure
+            after(0, partial(self._end, failed.errno or errno.EIO))
+            return
+        self._socket = self._plain = plain
         try:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if source_ip:
@@ -98,6 +106,7 @@ class Connection:
 
     def close(self) -> None:
         """Closes the connection from our side; nothing more is reported."""
+        self._is_closed = True
         if self._socket is not None:
             self._poller.remove(self._plain.fileno())
             self._socket.close()
@@ -192,6 +201,6 @@ class Connection:
             self._poller.modify(self._plain.fileno(), mask)
 
     def _end(self, failure: int) -> None:
-        if self._socket is not None:
+        if not self._is_closed:
             self.close()
             self._on_end(failure)

@@ -96,7 +96,14 @@ class ServerLink:
     ) -> Connection:
         around = self._surroundings
         return Connection(
-            around.poller, self._address, around.source_ip(), around.secure, on_open, on_end, on_message
+            around.poller,
+            self._address,
+            around.source_ip(),
+            around.secure,
+            around.after,
+            on_open,
+            on_end,
+            on_message,
         )
 
     def _log_in(self, connection: Connection, use: str) -> None:
