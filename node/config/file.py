@@ -202,7 +202,7 @@ class _Reader:
         elif arguments and (name in FILE_ONLY - {b"include"} or b"." in name):
             self.startup.others.setdefault(_text(name), []).append(line)
         elif not (name in _DEPRECATED and len(arguments) == 1) and line.words != (b"sentinel",):
-            raise ConfigFileError("Bad directive or wrong number of arguments" + _nearest(name), line)
+            raise ConfigFileError("Bad directive or wrong number of arguments" + _did_you_mean(name), line)
 
     def assign(self, directive: Directive[Any], arguments: Sequence[bytes], line: Line) -> None:
         if directive.kind.multi_arg and len(arguments) == 1 and arguments[0]:
@@ -272,10 +272,10 @@ def _missing_dashes(path: str) -> str:
 
 def _shown(line: Line) -> bytes:
     """The text without passwords: reports end up in logs."""
-    name, _, rest = line.text.partition(b" ")
-    directive = BY_NAME.get(name.lower())
-    if name.lower() == b"user":
-        return b"user %b ..." % rest.strip().partition(b" ")[0]
+    name, *rest = line.text.split(None, 2) or [b""]
+    directive = BY_NAME.get(name.lower()) or BY_NAME.get(_nearest(name.lower()))  # it may be misspelt
+    if name.lower() == b"user" or (name.lower() == b"sentinel" and rest and b"pass" in rest[0].lower()):
+        return b" ".join([name, *rest[:1], b"..."])
     return name + b" ..." if directive is not None and directive.sensitive else line.text
 
 
@@ -283,13 +283,18 @@ def _reason(error: OSError | ValueError) -> str:
     return getattr(error, "strerror", None) or str(error)
 
 
-def _nearest(name: bytes) -> str:
-    """A hint, when a known directive looks much like this one."""
+def _nearest(name: bytes) -> bytes:
+    """The known directive that looks most like this one; empty if none is close."""
     import difflib  # needed only when startup fails
 
     known = [_text(other) for other, directive in BY_NAME.items() if not directive.hidden]
     close = difflib.get_close_matches(_text(name), known, n=1, cutoff=0.7)
-    return f" (did you mean '{close[0]}'?)" if close else ""
+    return close[0].encode() if close else b""
+
+
+def _did_you_mean(name: bytes) -> str:
+    nearest = _nearest(name)
+    return f" (did you mean '{_text(nearest)}'?)" if nearest else ""
 
 
 def _text(name: bytes) -> str:

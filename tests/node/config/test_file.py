@@ -256,7 +256,19 @@ def test_reasons_are_those_of_redis_server(redis_server_path: str) -> None:
         assert ours[1].startswith(theirs[1])
 
 
-@pytest.mark.parametrize("text", [b"requirepass two words", b"USER bob on >two (+get"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        b"requirepass two words",
+        b"requirepass\ttwo words",
+        b"requirepas two",
+        b"masterauht two",
+        b"USER bob on >two (+get",
+        b"user\tbob\t>two\t(+get",
+        b"sentinel auth-pass shard two words",
+        b"SENTINEL  sentinel-pass two words",
+    ],
+)
 def test_a_report_shows_no_password(text: bytes) -> None:
     line = Line("node.conf", 3, text)
     report = ConfigFileError("wrong", line).report("1.0")
