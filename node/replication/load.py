@@ -37,6 +37,7 @@ class SnapshotLoader:
         self._changes = changes
         self._policy = policy
         self._skip_modules = skip_modules
+        self.relaxed = relaxed
         self._fresh = self._empty_ones()
         self._loader = RdbLoader(
             self._fresh, now_ms=None, accesses=accesses, skip_modules=skip_modules, relaxed=relaxed
@@ -87,7 +88,9 @@ class SnapshotLoader:
     async def rehearse(self, read: Callable[[], Awaitable[bytes]]) -> None:
         """A trial load: reads a whole file and keeps nothing. Raises RdbError if it cannot be loaded."""
         trial = self._empty_ones()
-        loader = RdbLoader(trial, now_ms=None, check=False, skip_modules=self._skip_modules)
+        loader = RdbLoader(
+            trial, now_ms=None, check=False, skip_modules=self._skip_modules, relaxed=self.relaxed
+        )
         while piece := await read():
             await self._take(loader.feed(piece))
             for database in trial:

@@ -1,7 +1,7 @@
 """Stores a primary's snapshot on disk before the old data is dropped, so that both are never in memory.
 
 The file is anonymous and disappears with the process. It is verified before any data is dropped: it must be
-an RDB, and its checksum must be right.
+an RDB of a readable version, and its checksum must be right.
 """
 
 from __future__ import annotations
@@ -91,8 +91,8 @@ class Spool:
         self._file.writelines(pieces)
         self._file.flush()
 
-    async def look_over(self) -> None:
-        """Raises RdbError if the file is not an RDB, or is damaged."""
+    async def look_over(self, *, relaxed: bool = False) -> None:
+        """Raises RdbError if the file is not an RDB, is damaged, or is too new (unless `relaxed`)."""
         crc, last, head = 0, b"", b""
         summed_bytes = self.size_bytes - _SUM_BYTES  # checksummed bytes that are still to be read
         self.rewind()
@@ -101,7 +101,7 @@ class Spool:
             crc = crc64(memoryview(piece)[: max(summed_bytes, 0)], crc)
             summed_bytes -= len(piece)
             last = (last + piece[-_SUM_BYTES:])[-_SUM_BYTES:]
-        reader = RdbReader(relaxed=True)  # the loader decides whether the version is acceptable
+        reader = RdbReader(relaxed=relaxed)
         for _ in reader.feed(head):
             pass
         if len(head) < _HEAD_BYTES or self.size_bytes < _HEAD_BYTES + _SUM_BYTES:

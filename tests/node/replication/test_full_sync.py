@@ -14,6 +14,7 @@ from node.config import table as directives
 from node.observe.log import Log
 from node.persistence.child import Forks
 from node.persistence.snapshot import Snapshots
+from node.rdb.errors import RdbError
 from node.replication import load
 from node.resp.client import encode_command
 
@@ -127,6 +128,44 @@ async def test_old_data_go_when_the_file_is_whole(
     assert seen == [("LOADING Shoal is loading the dataset in memory", True)]
     assert stored(node) == {b"new": b"data"}
     assert Guard.LOADING not in node.guards
+
+
+@pytest.mark.parametrize("check", ["strict", "relaxed"])
+async def test_a_snapshot_of_a_newer_version(
+    node: Node, primary: Any, client: Any, snapshot_of: Any, stored: Any, check: str
+) -> None:
+    """One that is refused leaves the old data in place."""
+    client.call("CONFIG", "SET", "rdb-version-check", check)
+    node.replication.follow("p", 1)
+    first = await primary.accept()
+    await first.full_sync(snapshot_of({b"old": b"data"}))
+    await first.close()
+    conversation = await primary.accept()
+    await conversation.greet()
+    newer = b"REDIS0030" + snapshot_of({b"new": b"data"})[9:-8] + bytes(8)  # without a checksum
+    await conversation.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (b"d" * 40, len(newer)) + newer)
+    if check == "relaxed":
+        assert await conversation.acknowledged() == 5
+    else:
+        await primary.accept()  # it tries again
+    assert stored(node) == {b"new" if check == "relaxed" else b"old": b"data"}
+
+
+async def test_a_trial_load_follows_rdb_version_check(node: Node, snapshot_of: Any) -> None:
+    newer = b"REDIS0030" + snapshot_of({b"new": b"data"})[9:]
+
+    async def rehearse(*, relaxed: bool) -> None:
+        pieces = iter([newer, b""])
+
+        async def read() -> bytes:
+            await trio.lowlevel.checkpoint()
+            return next(pieces)
+
+        await load.SnapshotLoader(node.databases, node.changes, node.policy, relaxed=relaxed).rehearse(read)
+
+    await rehearse(relaxed=True)
+    with pytest.raises(RdbError, match="version"):
+        await rehearse(relaxed=False)
 
 
 async def test_old_data_are_served_beside_the_new(
