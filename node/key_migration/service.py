@@ -295,12 +295,13 @@ class Moving:
                 job.answered = True
                 if self._refuse(job, reply):
                     target.database = -1
-                elif (job.db.index, key) in self.flight.changed:
-                    job.restless[key] = None
-                elif not job.order.copy:
+                else:
                     arrived.append(key)
         finally:
-            self._gone(job, arrived)
+            # Only now, since a key may also change while the replies after its own are awaited.
+            job.restless.update((key, None) for key in arrived if (job.db.index, key) in self.flight.changed)
+            if not job.order.copy:
+                self._gone(job, [key for key in arrived if key not in job.restless])
 
     def _gone(self, job: _Job, keys: list[bytes]) -> None:
         """Deletes keys that have arrived, here and on our replicas, and lands them."""

@@ -275,6 +275,28 @@ async def test_a_key_that_changed_all_the_same_is_sent_again(
     assert client.call("EXISTS", "k") == 0
 
 
+async def test_a_key_that_changes_between_two_replies_is_sent_again(
+    moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any]
+) -> None:
+    """The target has confirmed it, but it is deleted here only with the rest of its batch."""
+    client.call("RPUSH", "k", "a")
+    client.call("SET", "later", "v")
+    assert new_client().raw("BLMOVE", "source", "k", "LEFT", "RIGHT", 0) is None
+    client.raw(*MOVE, "", 0, 1000, "KEYS", "k", "later")
+    conversation = await target.accept_selected()
+    assert [(await conversation.request())[1] for _ in range(2)] == [b"k", b"later"]
+    await conversation.say(b"+OK\r\n")
+    await trio.testing.wait_all_tasks_blocked()
+    new_client().call("RPUSH", "source", "b")
+    await conversation.say(b"+OK\r\n")
+    await trio.testing.wait_all_tasks_blocked()
+    assert new_client().call("LRANGE", "k", 0, -1) == [b"a", b"b"]
+    assert list(load_payload((await conversation.request())[3])) == [b"a", b"b"]  # type: ignore[call-overload]
+    await conversation.say(b"+OK\r\n")
+    assert await _settled(client) == b"+OK\r\n"
+    assert client.call("DBSIZE") == 0
+
+
 async def test_a_client_that_goes_away_does_not_stop_the_move(
     moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any]
 ) -> None:
