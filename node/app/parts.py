@@ -298,7 +298,7 @@ class Parts:
 
             self.migrations = make_migrations(self, self.cluster)
         self.loads = Loads(self.config, self.clients, self.reactor.settle)
-        self.searches = Searches(self.clients, self.blocking, self.reactor.settle)
+        self.searches = Searches(self.config, self.clients, self.blocking, self.reactor.settle)
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
             self.config, self.cluster, self.migrations, host, lambda: Guard.LOADING in self.guards

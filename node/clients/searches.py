@@ -15,6 +15,8 @@ import trio
 
 from node.clients.blocking import Blocking
 from node.clients.registry import Clients
+from node.config.config import Config
+from node.config.table import VSET_FORCE_SINGLE_THREADED_EXECUTION
 from node.engine.vectors.similar import LongSearch, begun_search
 from node.engine.vectors.threads import Threads
 from node.registry.registry import Command
@@ -27,7 +29,10 @@ BLOCKED_KIND = b"search"
 class Searches:
     """One per node."""
 
-    def __init__(self, clients: Clients, blocking: Blocking, settle: Callable[[], None]) -> None:
+    def __init__(
+        self, config: Config, clients: Clients, blocking: Blocking, settle: Callable[[], None]
+    ) -> None:
+        self._config = config
         self._clients = clients
         self._blocking = blocking
         self._settle = settle
@@ -57,7 +62,11 @@ class Searches:
     def answer(self, call: Call, search: LongSearch) -> bytes | Block:
         """The reply to the client of `call`, or its block."""
         version = call.reply.version
-        if self._work is None or not self._blocking.may_wait(call):
+        if (
+            self._work is None
+            or self._config[VSET_FORCE_SINGLE_THREADED_EXECUTION]
+            or not self._blocking.may_wait(call)
+        ):
             search.run()
             reply = search.reply(version)
             search.close()

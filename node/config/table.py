@@ -326,6 +326,9 @@ METRICS_PORT = integer(
 METRICS_BIND = special(
     "metrics-bind", Addresses(), ("127.0.0.1",), "Addresses that metrics are served on.", mutable=False
 )
+VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
+    "vset-force-single-threaded-execution", False, "Run long VSIM searches in the main thread."
+)
 BUSY_REPLY_THRESHOLD = integer(
     "busy-reply-threshold",
     5000,

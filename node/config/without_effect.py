@@ -232,12 +232,6 @@ KEY_MEMORY_HISTOGRAMS = yes_no(
 LOOKAHEAD = integer(
     "lookahead", 16, "Commands read ahead.", low=1, ignored="all that a client has sent is read"
 )
-VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
-    "vset-force-single-threaded-execution",
-    False,
-    "Search vector sets in one thread.",
-    ignored="one thread runs all commands",
-)
 
 # --- Valkey 9.1 ---------------------------------------------------------------------------------------------
 

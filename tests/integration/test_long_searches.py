@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import struct
 from typing import Any
@@ -23,6 +24,23 @@ def filled(shared_node: Any) -> Any:
         client.call("VADD", "v", "FP32", vector, number, "M", 4, "EF", 4)
     client.close()
     return shared_node
+
+
+def test_a_directive_keeps_searches_in_the_main_thread(filled: Any) -> None:
+    """The first test, since threads stay once they are started."""
+
+    def threads() -> int:
+        return len(os.listdir(f"/proc/{filled.process.pid}/task"))
+
+    client = filled.connect()
+    before = threads()
+    client.call("CONFIG", "SET", "vset-force-single-threaded-execution", "yes")
+    expected = client.call(*ASKED)
+    assert threads() == before
+    client.call("CONFIG", "SET", "vset-force-single-threaded-execution", "no")
+    assert client.call(*ASKED) == expected
+    assert threads() == before + 1
+    client.close()
 
 
 def test_the_reply_is_the_same_for_everybody(filled: Any) -> None:
