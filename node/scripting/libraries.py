@@ -57,13 +57,12 @@ class FunctionLibraries:
 
     def load(self, text: bytes, replace: bool, *, known: bool = False) -> Library:
         """Raises CommandError, ScriptMemoryError."""
-        self.join([text], replace, known=known)
-        return self.by_name[library_header(text)[0]]
+        return self.join([text], replace, known=known)[0]
 
     def join(
         self, texts: Iterable[bytes], replace: bool, *, alone: bool = False, known: bool = False
-    ) -> None:
-        """Loads all of these libraries or none; with `alone`, they replace all existing ones.
+    ) -> list[Library]:
+        """Loads all of these libraries or none, and returns them; with `alone`, they replace all others.
 
         Raises CommandError, ScriptMemoryError.
         """
@@ -71,10 +70,10 @@ class FunctionLibraries:
         run: list[Library] = []
         try:
             for text in texts:
-                name = library_header(text)[0]
+                name, body = library_header(text)
                 if not replace and (name in fresh or (not alone and name in self.by_name)):
                     raise CommandError(b"ERR Library '%b' already exists" % name)
-                run.append(self._run(text, known))
+                run.append(self._run(name, text, body, known))
                 fresh[name] = run[-1]
             replaced = {
                 id(library): library
@@ -95,6 +94,7 @@ class FunctionLibraries:
             self.by_name.clear()
         self.by_name.update(fresh)
         self.functions.update(functions)
+        return list(fresh.values())
 
     def _new_functions(self, libraries: Iterable[Library], replaced: Container[int]) -> dict[bytes, Function]:
         """The functions of new libraries, by lower-case name. Raises CommandError if a name is already used
@@ -115,8 +115,7 @@ class FunctionLibraries:
             del self.functions[name.lower()]
         self.interpreter.drop_library(library.number)
 
-    def _run(self, text: bytes, known: bool) -> Library:
-        name, body = library_header(text)
+    def _run(self, name: bytes, text: bytes, body: bytes, known: bool) -> Library:
         library = Library(name, text, next(self._numbers))
         loaded, told = self.interpreter.load_library(library.number, body, known=known)
         if loaded is None:
