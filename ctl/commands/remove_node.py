@@ -29,8 +29,7 @@ def command(node: str, **options: Any) -> None:
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         member = find_one(snapshot, node)
         local = terms.where.local
-        ports = [each.port for each in local.nodes] if local else []
-        steps = plan_remove(snapshot, member, ports)
+        steps = plan_remove(snapshot, member, local.addresses if local else [])
         ends = [f"The data files of {member.name} are removed."] if isinstance(steps[-1], Stop) else []
         once = "Once it is forgotten this cannot be rolled back, only finished."
         risks = (*after_removal(snapshot, member), once, *ends)

@@ -81,10 +81,10 @@ def plan_add(
     return tuple(steps)
 
 
-def plan_remove(snapshot: ClusterSnapshot, member: Member, own_ports: Sequence[int]) -> tuple[Step, ...]:
+def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address]) -> tuple[Step, ...]:
     """Moves the member's slots and replicas to other primaries, then has all nodes forget it.
 
-    `own_ports` are the ports of the nodes that ctl started; such a node is also stopped. Raises PlanError.
+    `own` are the addresses of the nodes that ctl started; such a node is also stopped. Raises PlanError.
     """
     steps: list[Step] = []
     if member.line.slots:
@@ -101,7 +101,7 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own_ports: Sequence[i
         added[to.node_id] = added.get(to.node_id, 0) + 1
         steps.append(Attach(replica.node_id, replica.address, to.node_id, member.node_id))
     steps.append(Leave(member.node_id, member.address))
-    if member.address is not None and member.address.port in own_ports:
+    if member.address is not None and member.address in own:
         steps.append(Stop(member.address, remove=True))
     return tuple(steps)
 

@@ -55,7 +55,7 @@ def test_a_primary_gives_all_away_before_it_is_forgotten(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     a = snapshot.member(clusters.node_id("a"))
     assert a is not None
-    steps = plan_remove(snapshot, a, [7000])
+    steps = plan_remove(snapshot, a, [Address("10.0.0.1", 7000)])
     assert [type(step) for step in steps] == [Move, Move, Attach, Leave, Stop]
     moves = [step for step in steps if isinstance(step, Move)]
     assert sum(len(move.slots) for move in moves) == 5461
@@ -114,3 +114,10 @@ def test_a_replica_stays_where_the_cluster_needs_it(clusters: Any, helper_follow
     assert x is not None
     step = Attach(x.node_id, x.address, clusters.node_id("c"), clusters.node_id("a"))
     assert is_needed_there(snapshot, x, step) is needed
+
+
+def test_a_local_node_is_not_stopped_for_one_with_its_port_on_another_host(clusters: Any) -> None:
+    snapshot = clusters.build(*clusters.three_shards())
+    remote = snapshot.member(clusters.node_id("a"))
+    assert remote.address == Address("10.0.0.1", 7000)
+    assert isinstance(plan_remove(snapshot, remote, [Address("127.0.0.1", 7000)])[-1], Leave)
