@@ -105,7 +105,7 @@ class Probe:
         except ReplyError as error:
             await self._leave()
             if error.code == "MOVED":
-                moved_to = _moved_to(error.text, self._places[0])
+                moved_to = self._places[0].redirected(error.text)
                 self._places = [moved_to, *(place for place in self._places if place != moved_to)]
             elif error.code == "READONLY":  # from a replica outside cluster mode
                 self._places = [*self._places[1:], self._places[0]]
@@ -128,12 +128,6 @@ class Probe:
             return  # the key expires anyway
         finally:
             await self._leave()
-
-
-def _moved_to(text: str, asked: Address) -> Address:
-    """The address in `MOVED 3999 host:port`; an empty host means the node that was asked."""
-    where = text.split()[2]
-    return Address(asked.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
 
 
 async def run_failover(

@@ -6,8 +6,8 @@ lease three times per lease period. A killed ctl renews nothing, so the key expi
 has to steal it. A ctl that finds the lock taken watches it for one lease period. If it is not renewed, its
 holder is gone, and the waiting ctl gets the lock.
 
-The commands are GET, SET, GETEX and DEL on one key, supported by Redis since 6.2, Valkey and Shoal. The key
-is in an ordinary slot and found by MOVED and ASK like any key, so its slot may be among those being moved.
+The commands are GET, SET, GETEX, PTTL and DEL on one key, supported by Redis since 6.2, Valkey and Shoal. The
+key is in an ordinary slot and found by MOVED and ASK like any key, so its slot may be one that is moving.
 
 Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
 every command that changes something. It raises as soon as the lease may have expired by ctl's own clock, or
@@ -221,7 +221,7 @@ class KeyPlace:
                 continue
             if reply.code not in ("MOVED", "ASK"):
                 raise reply
-            where, asking = told(reply.text, where), reply.code == "ASK"
+            where, asking = where.redirected(reply.text), reply.code == "ASK"
             if not asking:
                 self._at = where
         raise ReplyError(f"ERR nodes redirect the slot of {KEY.decode()} to each other")
@@ -234,12 +234,6 @@ class KeyPlace:
     def _next_seed(self) -> Address:
         number = self._seeds.index(self._at) if self._at in self._seeds else -1
         return self._seeds[(number + 1) % len(self._seeds)]
-
-
-def told(text: str, asked: Address) -> Address:
-    """The address in `MOVED 3999 host:port`; an empty host means the node that was asked."""
-    where = text.split()[2]
-    return Address(asked.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
 
 
 @asynccontextmanager

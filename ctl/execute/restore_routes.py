@@ -19,7 +19,6 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.gather import gather, refused
-from ctl.execute.lock import told
 from ctl.execute.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SLOT_COUNT
@@ -50,7 +49,6 @@ class Routes:
         patience_s: float = PATIENCE_S,
     ) -> None:
         self.fleet = fleet
-        self.retries = 0
         self._guard = guard
         self._patience_s = patience_s
         self._seeds = tuple(view.address for view in snapshot.views)
@@ -91,7 +89,6 @@ class Routes:
             if reasons and (trio.current_time() > deadline or (once and again)):
                 raise UnreachableError(next(filter(None, reasons), "nodes redirect a slot to each other"))
             if any(reasons):
-                self.retries += 1
                 await trio.sleep(pause_s)
                 pause_s = min(2 * pause_s, PAUSE_MAX_S)
                 await self._look()
@@ -122,24 +119,26 @@ class Routes:
             raise refused(node, f"the password, or database {db}" if db else "the password", error) from error
         for number, reply in zip(numbers, replies, strict=True):
             if isinstance(reply, ReplyError):
-                answer = await self._judge(slots[number], node, commands[number], reply, db)
-                results.append((number, answer))
+                try:
+                    results.append(
+                        (number, await self._judge(slots[number], node, commands[number], reply, db))
+                    )
+                except LinkError as error:
+                    results.append((number, str(error)))
+                    again.add(number)
             else:
                 results.append((number, Answer(reply, again=False)))
 
     async def _judge(
         self, slot: int, node: Address, command: Command, error: ReplyError, db: int
     ) -> Answer | str:
-        """The answer, or the reason to resend the command (empty after MOVED)."""
+        """The answer, or the reason to resend the command (empty after MOVED). Raises LinkError."""
         if error.code == "MOVED":
-            self._owners[slot] = told(error.text, node)
+            self._owners[slot] = node.redirected(error.text)
             return ""
         reply: Reply = error
         if error.code == "ASK":
-            try:
-                replies = await self.fleet.pipeline(told(error.text, node), [("ASKING",), command], db=db)
-            except LinkError as lost:
-                return str(lost)
+            replies = await self.fleet.pipeline(node.redirected(error.text), [("ASKING",), command], db=db)
             reply = replies[-1]
         if isinstance(reply, ReplyError) and reply.code in (*PASSING_ERRORS, "MOVED", "ASK"):
             return f"{node}: {reply.text}"

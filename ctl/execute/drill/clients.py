@@ -149,7 +149,7 @@ class Connections:
             if reply.code not in ("MOVED", "ASK"):
                 sent = reply.code not in _NOT_DONE
                 raise Failed(reply.code, f"{owner}: {reply.text}", sent=sent)
-            told, asking = _told(reply.text, owner), reply.code == "ASK"
+            told, asking = owner.redirected(reply.text), reply.code == "ASK"
             if not asking:
                 await self._group.learn()  # if one slot has moved, others have too
                 self._group.redirected(slot, told)
@@ -182,12 +182,6 @@ def _kind_of(error: LinkError) -> str:
     if isinstance(error, TimedOut) or (isinstance(error, ConnectError) and "no answer" in error.reason):
         return "no answer"
     return "connection refused" if isinstance(error, ConnectError) else "connection lost"
-
-
-def _told(text: str, asked: Address) -> Address:
-    """The address in `MOVED 3999 host:port`; an empty host means the node that was asked."""
-    where = text.split()[2]
-    return Address(asked.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
 
 
 def keys_for(shards: Iterable[Shard], run: str, group: str, count: int) -> Mapping[str, list[str]]:

@@ -113,6 +113,18 @@ async def test_what_may_not_be_sent_twice_is_not(made: Any, autojump_clock: obje
     assert len(nodes.asked) == 1
 
 
+async def test_nor_if_the_link_is_lost_after_ask(made: Any, autojump_clock: object) -> None:
+    def answer(node: Address, _commands: Sequence[Any]) -> list[Reply]:
+        if node.port == 7000:
+            return [ReplyError("ASK 5 10.0.0.2:7001")]
+        raise ConnectionLost("there", "closed the connection")
+
+    routes, nodes = made(answer)
+    with pytest.raises(UnreachableError, match="closed the connection"):
+        await routes.send([5], [("INCR",)], once=True)
+    assert nodes.asked == [(7000, ["INCR"]), (7001, ["ASKING"]), (7001, ["INCR"])]
+
+
 async def test_patience_ends(made: Any, autojump_clock: object) -> None:
     routes, nodes = made(lambda _node, commands: [ReplyError("LOADING x") for _ in commands])
     with pytest.raises(UnreachableError, match="LOADING"):
