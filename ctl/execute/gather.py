@@ -1,4 +1,4 @@
-"""Asks nodes what they see: the only maker of a ClusterSnapshot."""
+"""Asks nodes for their views; only this module builds a `ClusterSnapshot`."""
 
 from __future__ import annotations
 
@@ -13,6 +13,9 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_cluster_nodes, parse_info
 from node.resp.client import LinkError, Reply, ReplyError
+
+MISSED_SHARE = 0.2
+PING_LATE_MS = 500
 
 HINTS = {
     "NOAUTH": "Give --password (and --user), or set SHOAL_PASSWORD.",
@@ -38,7 +41,7 @@ async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
 async def gather(
     fleet: Fleet, seeds: Iterable[Address], *, patience_s: float | None = None
 ) -> ClusterSnapshot:
-    """The views of the seeds and of every node that they know, and that those know; `patience_s` is that of
+    """The views of the seeds and of every node that they know, and that those know. For `patience_s` see
     `gather_only`.
 
     Raises UnreachableError when none answers.
@@ -49,7 +52,7 @@ async def gather(
     wanted = set(seeds)
     while wanted:
         asked |= wanted
-        found = await gather_only(fleet, wanted, patience_s=patience_s)
+        found = await gather_only(fleet, wanted, patience_s=patience_s, known=list(views.values()))
         unreachable.update(found.unreachable)
         for view in found.views:
             views.setdefault(view.myself.node_id, view)
@@ -66,10 +69,10 @@ async def gather(
 
 
 async def _by_ip(fleet: Fleet, view: NodeView) -> NodeView:
-    """With an IP address where it was reached by a host name: nodes take no names in CLUSTER MEET.
+    """Replaces the view's host name with an IP address, because CLUSTER MEET takes no names.
 
-    Not over TLS, where the name may be what the certificate is for, nor for a name of several hosts when the
-    node does not say which of them it is.
+    The name stays with TLS, since the certificate may be issued for it, and if it resolves to several hosts
+    and the node does not say which one it is.
     """
     host, port = view.address.host, view.address.port
     if fleet.secure or _is_ip(host):
@@ -93,39 +96,63 @@ def _is_ip(host: str) -> bool:
 
 
 async def gather_only(
-    fleet: Fleet, addresses: Iterable[Address], *info_sections: str, patience_s: float | None = None
+    fleet: Fleet,
+    addresses: Iterable[Address],
+    *info_sections: str,
+    patience_s: float | None = None,
+    known: Iterable[NodeView] = (),
 ) -> ClusterSnapshot:
-    """The views of exactly these nodes, at the same time. Once one has answered the others have `patience_s`
-    left; None: as long as the fleet waits for a reply.
+    """The views of exactly these nodes, queried concurrently.
+
+    Once a node has answered, here or earlier (`known`), the others have `patience_s` left; those that it
+    cannot reach either have only a fraction of that. With None, the fleet's own time-out applies.
     """
-    addresses = list(addresses)
     views: list[NodeView] = []
     unreachable: dict[Address, str] = {}
-    waiting = trio.CancelScope()
+    waits = {address: trio.CancelScope() for address in addresses}
+    allowed_s: dict[Address, float] = {}
+
+    def limit_waits(view: NodeView) -> None:
+        if patience_s is None:
+            return
+        missed = _missed_by(view)
+        for address, wait in waits.items():
+            limit_s = patience_s * MISSED_SHARE if address in missed else patience_s
+            if trio.current_time() + limit_s < wait.deadline:
+                wait.deadline, allowed_s[address] = trio.current_time() + limit_s, limit_s
 
     async def one(address: Address) -> None:
-        try:
-            views.append(await ask(fleet, address, *info_sections))
-            if patience_s is not None:
-                waiting.deadline = min(waiting.deadline, trio.current_time() + patience_s)
-        except LinkError as error:
-            unreachable[address] = error.reason
-        except ReplyError as error:
-            unreachable[address] = error.text
-        except ValueError as error:
-            unreachable[address] = str(error)
+        with waits[address]:
+            try:
+                views.append(await ask(fleet, address, *info_sections))
+                limit_waits(views[-1])
+            except LinkError as error:
+                unreachable[address] = error.reason
+            except ReplyError as error:
+                unreachable[address] = error.text
+            except ValueError as error:
+                unreachable[address] = str(error)
+        if waits[address].cancelled_caught:
+            unreachable[address] = f"no answer within {allowed_s[address]:g} s"
 
-    with waiting:
-        await concurrently(partial(one, address) for address in addresses)
-    answered = {view.address for view in views}
-    for address in addresses:
-        if address not in answered and address not in unreachable:
-            unreachable[address] = f"no answer within {patience_s:g} s"
+    for view in known:
+        limit_waits(view)
+    await concurrently(partial(one, address) for address in waits)
     return ClusterSnapshot(tuple(sorted(views, key=lambda view: view.address)), unreachable)
 
 
+def _missed_by(view: NodeView) -> set[Address | None]:
+    """The nodes that this one cannot reach. Its latest PONG stands in for its clock."""
+    now_ms = max(line.pong_received_ms for line in view.lines)
+    return {
+        line.address
+        for line in view.others
+        if line.failed or line.suspected or not line.link_up or 0 < line.ping_sent_ms < now_ms - PING_LATE_MS
+    }
+
+
 def nobody_answers(unreachable: dict[Address, str], program: str = "ctl cluster") -> UnreachableError:
-    """The error for a cluster of which no node answered, with the hint that its reason calls for."""
+    """The error when no node answers, with a hint that fits the reason."""
     address, reason = min(unreachable.items())
     reason = _first_sentence(reason)
     if len(unreachable) == 1:
@@ -136,7 +163,7 @@ def nobody_answers(unreachable: dict[Address, str], program: str = "ctl cluster"
 
 
 def some_are_silent(unreachable: Mapping[Address, str]) -> UnreachableError:
-    """The error where each node has to answer; those with the same reason stand together."""
+    """The error when all nodes must answer but some do not; groups them by reason."""
     silent: dict[str, list[str]] = {}
     for address, reason in sorted(unreachable.items()):
         silent.setdefault(_first_sentence(reason), []).append(str(address))
@@ -150,7 +177,7 @@ def refused(address: Address, what: str, error: ReplyError) -> CtlError:
 
 
 def hint_for(reason: str, program: str = "ctl cluster") -> str:
-    """What to do about it; `program` is what the verbs for these nodes begin with."""
+    """A hint for this failure; `program` is the command that precedes the verbs in it."""
     if NO_CLUSTER in reason:
         return "Start it with --cluster-enabled yes. For one with sentinels there is `ctl sentinel`."
     if STRANGER in reason or NO_COMMAND in reason:

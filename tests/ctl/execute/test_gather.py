@@ -48,6 +48,41 @@ async def test_who_is_silent_is_not_waited_for_once_others_have_answered(three: 
     assert snapshot.unreachable == {silent: "no answer within 0.2 s"}
 
 
+@pytest.mark.parametrize(
+    ("seen", "waited_s"),
+    [
+        ({}, 1.0),
+        ({"ping_sent_ms": 9_900}, 1.0),
+        ({"ping_sent_ms": 9_000}, 0.2),
+        ({"link_up": False}, 0.2),
+        ({"flags": ["fail?"]}, 0.2),
+    ],
+)
+@pytest.mark.parametrize("seeds", [[0], [0, 1], [0, 1, 2]])
+async def test_a_node_that_the_others_miss_too_is_given_up_sooner(
+    clusters: Any,
+    monkeypatch: pytest.MonkeyPatch,
+    autojump_clock: object,
+    seen: dict[str, Any],
+    waited_s: float,
+    seeds: list[int],
+) -> None:
+    """Also when it is the only one left to ask."""
+    nodes = [clusters.node(name, f"10.0.0.{nth + 1}", str(nth)) for nth, name in enumerate("abc")]
+    edit = {("a", "c"): seen, ("a", "b"): {"pong_received_ms": 10_000}}
+    views = clusters.build(*nodes, edit=edit).views
+
+    async def ask(_fleet: Fleet, address: Address) -> Any:
+        await trio.sleep(60 if address == views[2].address else 0)
+        return next(view for view in views if view.address == address)
+
+    monkeypatch.setattr(gather, "ask", ask)
+    async with Fleet(Credentials()) as fleet:
+        snapshot = await gather.gather(fleet, [views[nth].address for nth in seeds], patience_s=1)
+    assert trio.current_time() == pytest.approx(waited_s)
+    assert snapshot.unreachable == {views[2].address: f"no answer within {waited_s:g} s"}
+
+
 async def test_who_turns_connections_away_is_named_with_the_reason(free_port: Any) -> None:
     gone = Address("127.0.0.1", free_port())
     async with Fleet(Credentials()) as fleet:
