@@ -100,7 +100,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
 
 def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
     """Raises CtlError, or UsageError if an option for copying is given."""
-    if given := [name for name in COPYING if options[name] not in (None, False)]:
+    if given := [name for name in COPYING if options[name] is not None and options[name] is not False]:
         raise UsageError(f"--reopen copies nothing, so --{given[0].replace('_', '-')} makes no sense with it")
     as_json = options["as_json"]
     known = credentials(options["source_user"], options["source_password"], tls=options["source_tls"])

@@ -119,6 +119,9 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
     watch = watch_of(cluster)
     if given.password:
         watch = replace(watch, server_credentials=given, sentinel_credentials=own)
+    elif password is not None:
+        kept = watch.sentinel_credentials
+        watch = replace(watch, sentinel_credentials=replace(kept, user=None, password=password or None))
     return SentinelTarget(watch, cluster)
 
 

@@ -155,8 +155,9 @@ class _Connection:
                 await self._send(h11.Data(data=reply.body))
         else:
             async with aclosing(reply.body) as parts:
-                async for part in parts:
-                    await self._send(h11.Data(data=part))
+                if request.method != "HEAD":
+                    async for part in parts:
+                        await self._send(h11.Data(data=part))
         await self._send(h11.EndOfMessage())
 
     async def _refuse(self, status: int, text: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 
 import h11
+import pytest
 import trio
 
 from ctl.execute.web import BODY_MAX, Reply, Request, listen, port_of, serve
@@ -70,6 +71,15 @@ async def test_one_connection_serves_several_requests(nursery: trio.Nursery) -> 
         (200, b"POST /c x hi"),
         (200, b"one two"),
     ]
+
+
+@pytest.mark.parametrize("path", [b"/a", b"/pieces"])
+async def test_head_gets_no_body(nursery: trio.Nursery, path: bytes) -> None:
+    then = b"GET /b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+    received = await told(nursery, b"HEAD %b HTTP/1.1\r\nHost: x\r\n\r\n" % path + then)
+    head, _, rest = received.partition(b"\r\n\r\n")
+    assert head.startswith(b"HTTP/1.1 200")
+    assert bodies(rest) == [(200, b"GET /b x ")]
 
 
 async def test_what_is_no_request_is_refused_and_the_connection_ends(nursery: trio.Nursery) -> None:

@@ -192,4 +192,5 @@ def test_a_cut_over_begins_only_where_it_can_end(start: Any, target: Any) -> Non
 
 def test_reopening_copies_nothing(target: Any) -> None:
     assert "makes no sense with it" in target("import", "127.0.0.1:1", "--reopen", "--replace", status=2)
+    assert "--db" in target("import", "127.0.0.1:1", "--reopen", "--db", "0", status=2)
     assert "connection refused" in target("import", "127.0.0.1:1", "--reopen", "--yes", status=3)
