@@ -1,10 +1,10 @@
-"""Asks every node how it fares: the only maker of an Examination.
+"""Collects the vitals of every node; only this module builds an `Examination`.
 
-Keys are sampled on primaries, in database 0, by SCAN from its beginning: slots and hash tables order keys by
-a hash, so these are as good as any others, but for keys that share a hash tag. MEMORY USAGE and OBJECT FREQ
-do not count as a use of the key. How fast the replication stream grows is seen from two looks at its offset.
+Keys are sampled on primaries, in database 0, from the start of a SCAN. Slots and tables order keys by hash,
+so the first keys are a fair sample, unless many share a hash tag. MEMORY USAGE and OBJECT FREQ do not count
+as an access. The rate of the replication stream comes from two readings of its offset.
 
-What a node does not know or does not tell this user is left out, as in `ctl.execute.inspection`.
+Facts that a node lacks, or denies to this user, are left out, as in `ctl.execute.inspection`.
 Sources: the pages of SLOWLOG GET, COMMANDLOG GET, ACL GETUSER, SCAN, MEMORY USAGE and OBJECT FREQ.
 """
 
@@ -33,7 +33,7 @@ async def examine(fleet: Fleet, seeds: Iterable[Address], *, sample: int) -> Exa
 
 
 async def examination_of(fleet: Fleet, inspected: Inspection, *, sample: int) -> Examination:
-    """The same for nodes that have been inspected."""
+    """Like `examine`, for nodes that are already inspected."""
     vitals: dict[str, NodeVitals] = {}
 
     async def one(view: NodeView) -> None:
@@ -86,7 +86,7 @@ def written_bytes_per_s(before: Reply, after: Reply, elapsed_s: float) -> float 
 
 
 def is_open(user: Reply, facts: NodeFacts) -> bool | None:
-    """Whether the default user needs no password, of ACL GETUSER; before Redis 6 requirepass alone tells."""
+    """Whether the default user needs no password: from ACL GETUSER, or requirepass before Redis 6."""
     if isinstance(user, list):
         pairs = dict(zip(map(_bytes, user[::2]), user[1::2], strict=False))
         flags = pairs.get(b"flags")
@@ -104,7 +104,7 @@ def slow_commands(reply: Reply, now_ms: int | None) -> tuple[SlowCommand, ...] |
 def large_commands(
     reply: Reply, now_ms: int | None, *, are_replies: bool = False
 ) -> tuple[LargeCommand, ...]:
-    """Of COMMANDLOG GET; none from a node that has no such log."""
+    """Parses COMMANDLOG GET; empty if the node has no such log."""
     if not isinstance(reply, list) or now_ms is None:
         return ()
     return tuple(LargeCommand(name, size, are_replies, age_s) for name, size, age_s in _logged(reply, now_ms))
@@ -119,10 +119,10 @@ def _logged(entries: list[Reply], now_ms: int) -> Iterator[tuple[str, int, int]]
 
 
 async def _sample(fleet: Fleet, address: Address, sample: int, *, lfu: bool) -> tuple[SampledKey, ...] | None:
-    """None when the node does not let its keys be listed. A key may be met twice, and is taken once."""
+    """None if the node refuses SCAN. A key that SCAN returns twice is sampled once."""
     found: dict[bytes, SampledKey] = {}
     cursor: bytes = b"0"
-    # A table that has shrunk is mostly empty: so many rounds, whatever they bring.
+    # A table that has shrunk is mostly empty: limit the rounds, however few keys they return.
     for _ in range(4 * sample // KEYS_AT_ONCE + 10):
         if len(found) >= sample:
             break
@@ -147,7 +147,7 @@ async def _scan(fleet: Fleet, address: Address, cursor: bytes) -> Reply:
 async def _weigh(
     fleet: Fleet, address: Address, names: list[bytes], found: dict[bytes, SampledKey], *, lfu: bool
 ) -> None:
-    """Adds the sizes, and the frequencies where they are counted, to `found`."""
+    """Adds the keys to `found`, with their sizes and, under LFU, their frequencies."""
     if not names:
         return
     sizes = await fleet.pipeline(address, [("MEMORY", "USAGE", name) for name in names])

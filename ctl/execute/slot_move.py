@@ -430,10 +430,6 @@ class Mover:
             return
         deaf.add(node)
 
-    async def stable(self, node: Address, slots: Sequence[int]) -> None:
-        """Ends importing and migrating of `slots` at `node`, without a change of owners."""
-        await self._setslot(node, [(slot, "STABLE") for slot in slots])
-
     async def _setslot(
         self, node: Address, wanted: Sequence[Command], *, unless: str | None = None, kept: bool = False
     ) -> None:

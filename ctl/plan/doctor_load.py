@@ -1,8 +1,7 @@
-"""How a cluster fares under its load: memory, clients, forks, the backlog, slow and large commands, big and
-hot keys.
+"""Findings about load: memory, clients, forks, the backlog, slow and large commands, big and hot keys.
 
-Counters of INFO run since the node started (or CONFIG RESETSTAT), so one that is not zero says that something
-has happened, not that it still does; texts say so. Keys are a sample: what is not found may still be there.
+INFO's counters run since the node started (or CONFIG RESETSTAT). One above zero shows that something has
+happened, not that it still does, and the texts say so. Keys are sampled, so some may be missed.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ SINCE = "since it started or CONFIG RESETSTAT"
 
 
 def memory_use(examination: Examination) -> Iterator[Finding]:
-    """A cache that evicts any key is meant to be full; elsewhere full means that writes are refused."""
+    """A cache that may evict any key is meant to be full; any other full node refuses writes."""
     shares: dict[str, dict[Member, float]] = {}
     for member in examination.answering():
         used, limit = number(member, "used_memory"), number(member, "maxmemory")
@@ -64,7 +63,7 @@ def _severity(word: str) -> Literal["error", "warning", "info"]:
 
 
 def fragmentation(examination: Examination) -> Iterator[Finding]:
-    """Small processes are left out: what the program itself takes is most of them."""
+    """Skips small processes, where the program itself is most of the memory."""
     wasted: dict[Member, str] = {}
     swapped: dict[Member, str] = {}
     for member in examination.answering():
@@ -146,7 +145,7 @@ def connections(examination: Examination) -> Iterator[Finding]:
 
 
 def _counted(members: list[Member], field_name: str) -> dict[Member, str]:
-    """Those whose counter is not zero."""
+    """The nodes whose counter is not zero."""
     return {member: f"{found:,.0f}" for member in members if (found := number(member, field_name))}
 
 
@@ -186,7 +185,7 @@ def backlog(examination: Examination) -> Iterator[Finding]:
 
 
 def slow_commands(examination: Examination) -> Iterator[Finding]:
-    """Of the last hour. One finding a node: each has a slow log of its own."""
+    """Slow commands of the last hour: one finding per node, since each has its own slow log."""
     for member in examination.answering():
         recent = [each for each in examination.vitals_of(member).slow or () if each.age_s <= RECENT_S]
         if not recent:
@@ -205,7 +204,7 @@ def slow_commands(examination: Examination) -> Iterator[Finding]:
 
 
 def large_commands(examination: Examination) -> Iterator[Finding]:
-    """Of the last hour, where a node logs them."""
+    """Large commands of the last hour, on nodes that log them."""
     for member in examination.answering():
         recent = [each for each in examination.vitals_of(member).large if each.age_s <= RECENT_S]
         if not recent:

@@ -144,18 +144,14 @@ class Detector:
             ctx.event(Level.WARNING, "+tilt", "#tilt mode entered")
         ctx.tilt_ms = ctx.now_ms
 
-    def leave_tilt(self) -> int | None:
-        """Leave TILT if it is over. Returns when to check again, or None if not in TILT any more."""
+    def leave_tilt(self) -> None:
+        """Leave TILT if it is over."""
         ctx = self._ctx
-        if not ctx.tilt_ms:
-            return None
-        end_ms = ctx.tilt_ms + ctx.state.periods.tilt_period
-        if ctx.now_ms < end_ms:
-            return end_ms
+        if not ctx.tilt_ms or ctx.now_ms < ctx.tilt_ms + ctx.state.periods.tilt_period:
+            return
         ctx.tilt_ms = 0
         ctx.event(Level.WARNING, "-tilt", "#tilt mode exited")
         for link in ctx.state.links.values():
             ctx.look_at(link)
         for master in ctx.state.masters.values():
             ctx.look_at(master)
-        return None

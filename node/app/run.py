@@ -118,7 +118,7 @@ class Life:
         try:
             parts.save_last(None)
         except (ShutdownError, MemoryError) as failed:
-            parts.log.warning(f"The data could not be saved: {failed or 'no memory for that either'}")
+            parts.log.warning(f"The data could not be saved: {str(failed) or 'no memory for that either'}")
 
     async def _serve(
         self, bus_listeners: list[socket.socket], metrics_listeners: list[socket.socket], pid_file: PidFile

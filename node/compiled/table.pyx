@@ -1,9 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """A table of records that Python code uses like a dict from byte strings to values.
 
-Strings, floats, True and 64-bit integers are stored inline; a long string or any other value is a Python
-object that the record references. The cyclic garbage collector does not see these references, so a value must
-not refer back to its table.
+Strings, floats, True and 64-bit integers are stored inline; a long string is a big value that the record references.
 
 The engine's collections appear as wrapper objects (node.engine.values).
 """
@@ -135,13 +133,6 @@ cdef class Table:
             string = new_string(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
             return self.store(text, size, hashed, VALUE, <const char*> &string, sizeof(string))
         raise TypeError(f"{type(value).__name__} is not a value")
-
-    def put_new(self, bytes key not None, value not None):
-        """Inserts the key if it is missing; otherwise returns its current value."""
-        old = self.get(key)
-        if old is None:
-            self.put(key, value)
-        return old
 
     def pop(self, bytes key not None, default=None):
         cdef char* record = take(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
@@ -282,12 +273,6 @@ cdef class Table:
         """A uniformly random key. The table must not be empty."""
         cdef char* record = self._random(rng)
         return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
-
-    def pop_random(self, rng):
-        """Removes a random key and returns it."""
-        key = self.random_key(rng)
-        self.pop(key)
-        return key
 
     # As a whole
 

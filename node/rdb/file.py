@@ -238,11 +238,6 @@ class RdbWriter:
         self._put_aux(b"aof-base", b"%d" % aof_base)
         return self._take()
 
-    def aux(self, name: bytes, value: bytes) -> bytes:
-        """An aux field of any name."""
-        self._put_aux(name, value)
-        return self._take()
-
     def function(self, code: bytes) -> bytes:
         """A library of functions; Redis wants them before the keys."""
         self._writer.out.append(OP_FUNCTION)

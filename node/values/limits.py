@@ -26,9 +26,9 @@ class Limits:
     entries if positive; -1 to -5 mean 4, 8, 16, 32 and 64 KB in total.
 
     The derived limits for lists are computed once: the entries and bytes (including the header) of a
-    listpack, and the sizes at which a shrinking quicklist becomes a listpack again. Those are half the limit,
-    so that a list at the limit does not flip back and forth. The limits for stream nodes are derived too; 0
-    means no limit there.
+    listpack, and the sizes at which a shrinking quicklist becomes a listpack again. Those are half of the
+    configured limit, so that a list at the limit does not flip back and forth. The limits for stream nodes
+    are derived too; 0 means no limit there.
     """
 
     list_max_listpack_size: int = -2

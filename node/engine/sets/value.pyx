@@ -7,8 +7,8 @@ A small set is stored in its record: as ascending integers, all as wide as the w
     members     in insertion order (items.pxd)
 
 A big set is a table. A set of integers converts to strings when it gets a non-integer member, and to a table
-when it gets too many members. As in Redis, a table never becomes small again. The limits are Redis's too:
-OBJECT ENCODING reports intset, listpack or hashtable.
+when it gets too many members. As in Redis, a table stays one unless SPOP rebuilds the set from a few
+remaining members. The limits are Redis's too: OBJECT ENCODING reports intset, listpack or hashtable.
 
 Source: the pages of the set commands; t_set.c of Redis 7.2 for when encodings change.
 """

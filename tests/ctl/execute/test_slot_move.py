@@ -194,6 +194,7 @@ class Forgetful(Fleet):
 
 async def test_a_replica_that_dies_while_slots_are_opened_does_not_end_the_move() -> None:
     node = Address("127.0.0.1", 7000)
-    await Mover(Forgetful(2), [node], Credentials(), guard=unlocked).stable(node, SLOTS)
+    stable = [(slot, "STABLE") for slot in SLOTS]
+    await Mover(Forgetful(2), [node], Credentials(), guard=unlocked)._setslot(node, stable)
     with pytest.raises(CtlError, match="refused CLUSTER SETSLOT 101 STABLE: NOREPLICAS"):
-        await Mover(Forgetful(3), [node], Credentials(), guard=unlocked).stable(node, SLOTS)
+        await Mover(Forgetful(3), [node], Credentials(), guard=unlocked)._setslot(node, stable)
