@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from node.compiled.client_lines import not_at_rest
+from node.compiled.client_lines import survey
 from node.keyspace.database import Database
 from node.keyspace.sizes import deadlines_bytes, table_bytes
 from node.observe.memory import MemoryWatch
@@ -72,9 +72,8 @@ class MemoryReport:
         self._aof_bytes = aof_bytes
 
     def figures(self) -> Figures:
-        """Takes about a millisecond for each database with keys."""
         usage = self._watch.glance()
-        sessions = not_at_rest(self._sessions())
+        sessions, _ = survey(self._sessions())
         return Figures(
             peak=self._watch.peak_bytes,
             used=usage.used_bytes,
@@ -99,12 +98,13 @@ class MemoryReport:
         if figures.used < _WORTH_LOOKING_BYTES:
             return "There is too little data (less than 5 MB) for its memory to be judged."
         sessions = list(self._sessions())
-        replicas = [_buffers_bytes(session) for session in sessions if session.is_replica]
-        clients = [_buffers_bytes(session) for session in sessions if not session.is_replica]
+        replicas = sum(session.is_replica for session in survey(sessions)[0])
+        clients = len(sessions) - replicas
         return "\n".join(_findings(figures, clients, replicas)) or "No problem with memory was found."
 
 
-def _findings(figures: Figures, clients: list[int], replicas: list[int]) -> Iterable[str]:
+def _findings(figures: Figures, clients: int, replicas: int) -> Iterable[str]:
+    """`clients` and `replicas` are counts."""
     if figures.peak > figures.used * _PEAK_RATIO:
         yield (
             " * Peak: far more memory was in use than is now. The allocators may keep what became free for "
@@ -117,12 +117,12 @@ def _findings(figures: Figures, clients: list[int], replicas: list[int]) -> Iter
             f" * Fragmentation: the process holds {ratio:.2f} times what is in use, "
             "in pages that are free in part. New values may fit in there; a restart puts all together."
         )
-    if clients and sum(clients) / len(clients) > _CLIENT_BYTES:
+    if figures.clients > clients * _CLIENT_BYTES:
         yield (
             " * Clients: their buffers take more than 200 KB on average. Look for slow readers and for long "
             "pipelines in CLIENT LIST (omem, qbuf)."
         )
-    if replicas and sum(replicas) / len(replicas) > _REPLICA_BYTES:
+    if figures.replicas > replicas * _REPLICA_BYTES:
         yield (
             " * Replicas: more than 10 MB each wait to be sent. They, or the network, are slower than the "
             "writes."
