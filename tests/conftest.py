@@ -8,6 +8,7 @@ import gc
 import itertools
 import os
 import random
+import signal
 import socket
 import subprocess
 from collections.abc import Callable, Generator, Iterator
@@ -24,6 +25,12 @@ from programs import program, skipped_for
 from waiting import wait_until
 
 # --- programs of others, and free ports ---
+
+
+def pytest_configure() -> None:
+    """A shell starts background jobs with SIGINT ignored, and the tests of Ctrl-C would inherit that."""
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -198,7 +198,7 @@ def summary(ratios: list[tuple[float, str]]) -> str:
     worst = ", ".join(f"{name} {ratio:.2f}" for ratio, name in reversed(ordered[-5:]))
     median = statistics.median(ratio for ratio, _ in ratios)
     dearer = sum(ratio > 1 for ratio, _ in ratios)
-    return f"{len(ratios)} cases: median {median:.2f}, {dearer} above 1.00; the dearest: {worst}"
+    return f"{len(ratios)} cases: median {median:.2f}, {dearer} above 1.00; the most expensive: {worst}"
 
 
 def name_of(fill: str, request: str) -> str:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 
+import every_type
 from waiting import wait_until
 
 PAGE_BYTES = 4096
@@ -50,3 +53,24 @@ def test_memory_comes_back_though_nobody_asks_for_anything_after(
     assert filled > 20 * MB
     client.call("FLUSHALL", mode)
     wait_until(lambda: private_bytes(node) - before < filled / 3, "most of it is the system's again")
+
+
+def test_used_memory_does_not_drift(shoal_node: Any) -> None:
+    """It is a running total, so a block that is counted only when allocated, or only when freed, adds up."""
+    client = redis.Redis("127.0.0.1", shoal_node("--enable-debug-command", "yes").port)
+
+    def statistics() -> bytes:
+        return bytes(client.execute_command("MEMORY", "MALLOC-STATS"))
+
+    def heap_bytes_after(rounds: int) -> int:
+        for _ in range(rounds):
+            every_type.fill(client, newest=True)
+            client.execute_command("DEBUG", "RELOAD")
+            for key in list(client.scan_iter()):
+                client.restore(key + b":copy", 0, client.dump(key))
+            client.flushall()
+        wait_until(lambda: b" 0 in records of keys" in statistics(), "everything is freed")
+        return int(re.findall(rb"(-?\d+) from the C library", statistics())[0])
+
+    before = heap_bytes_after(5)
+    assert abs(heap_bytes_after(40) - before) < 100_000  # a round allocates and frees 2 MB

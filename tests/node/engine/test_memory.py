@@ -5,6 +5,8 @@ from __future__ import annotations
 import gc
 import os
 import random
+import re
+from pathlib import Path
 
 import pytest
 
@@ -53,3 +55,14 @@ def test_pages_go_back_with_their_last_record() -> None:
     while disposal.free_for(1):  # large things go little by little
         pass
     assert in_use()[1] - before <= kept
+
+
+def test_only_the_engine_uses_the_allocator_of_the_c_library() -> None:
+    """A block that one of them allocates and the other frees would make used_memory drift. Lua's heap and the
+    buffers of I/O threads are not counted at all.
+    """
+    root = Path(__file__).parents[3]
+    sources = [path for pattern in ("*.pyx", "*.pxd") for path in (root / "node").rglob(pattern)]
+    direct = re.compile(r"libc\.stdlib cimport .*\b(free|malloc|calloc|realloc)\b")
+    users = {path.name for path in sources if direct.search(path.read_text())}
+    assert users == {"memory.pyx", "heap.pxd", "io_threads.pyx"}

@@ -89,6 +89,29 @@ def test_a_slot_of_very_many_keys(client, sizes):
     assert sizes() == {"db0_distrib_strings_sizes": "1=3000"}
 
 
+@pytest.mark.parametrize("change", ["grows", "shrinks"])
+def test_a_large_slot_is_counted_in_steps_while_its_table_changes(client, new_client, node, slowly, change):
+    """Buckets are split or joined between the steps; keys that stay are counted once."""
+
+    def put(prefix: str, value: str, count: int) -> None:
+        writer.call("MSET", *(word for nth in range(count) for word in (f"{{tag}}{prefix}{nth}", value)))
+
+    writer = new_client()
+    put("stays", "v", 1500)
+    put("goes", "", 20_000 if change == "shrinks" else 3000)
+    assert client.raw("INFO", "keysizes") is None
+    for _ in range(2):
+        node.clock.now_ms += 1
+        node.timers.run_due(node.clock.now_ms)
+    assert client.session.blocked is not None
+    if change == "grows":
+        put("comes", "", 20_000)
+    else:
+        writer.call("DEL", *(f"{{tag}}goes{nth}" for nth in range(20_000)))
+    count_on(node)
+    assert b",1=1500\r\n" in client.transport.sent
+
+
 def test_only_by_its_name(client):
     """Not even with everything: it takes time."""
     client.call("SET", "k", "v")

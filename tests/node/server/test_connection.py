@@ -121,3 +121,14 @@ def test_who_reads_nothing_is_closed_before_its_replies_fill_the_memory(node, pa
         assert node.reactor.turn()
     assert node.stats.output_buffer_disconnections == 1
     assert node.stats.commands_processed - before < 100
+
+
+def test_a_paced_reply_leaves_one_chunk_a_turn(node, pair):
+    connection = node.server.connect(pair[0], "127.0.0.1:1", "127.0.0.1:2")
+    chunks = [letter * 20_000 for letter in (b"a", b"b", b"c")]
+    connection.send_paced(chunks)
+    for chunk in chunks:
+        assert connection.waits_for() == "rw"
+        connection.writable()
+        assert pair[1].recv(1 << 20) == chunk
+    assert connection.waits_for() == "r"

@@ -1,0 +1,102 @@
+"""Replies that are built in slices equal those built at once, whatever other clients do meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import hiredis
+import pytest
+
+from waiting import wait_until
+
+LOOKS = [
+    "CLUSTER SLOT-STATS SLOTSRANGE 0 16383",
+    "CLUSTER SLOT-STATS SLOTSRANGE 100 299",
+    "CLUSTER SLOT-STATS ORDERBY key-count",
+    "CLUSTER SLOT-STATS ORDERBY memory-bytes LIMIT 100 ASC",
+    "CLUSTER SLOT-STATS ORDERBY operations LIMIT 10",
+    "COMMAND",
+    "COMMAND DOCS",
+    "CONFIG GET *",
+    "SLOWLOG GET -1",
+    "COMMANDLOG GET 100 slow",
+    "ACL LIST",
+    "ACL USERS",
+    "FUNCTION LIST WITHCODE",
+]
+
+
+@pytest.fixture
+def node(shoal_node: Callable[..., Any]) -> Any:
+    node = shoal_node("--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes")
+    client = node.connect()
+    client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))
+    client.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
+    for number in range(100):
+        client.call("MSET", *[word for nth in range(number % 7 + 1) for word in (f"{{{number}}}{nth}", "v")])
+        client.call("ACL", "SETUSER", f"user{number}")
+        library = f"#!lua name=lib{number}\nredis.register_function('f{number}', function() end)"
+        client.call("FUNCTION", "LOAD", library)
+    client.call("CONFIG", "SET", "slowlog-log-slower-than", -1)
+    return node
+
+
+def request(line: str) -> bytes:
+    return hiredis.pack_command(tuple(line.split()))
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_a_reply_in_slices_equals_that_of_a_transaction(node: Any, protocol: int) -> None:
+    """Requests after it in the pipeline are answered after it."""
+    client, _other = node.connect(), node.connect()
+    client.call("HELLO", protocol)
+    for look in LOOKS:
+        client.send(request(look) + request("ECHO after"))
+        sliced, after = client.reply(), client.reply()
+        assert after == b"after"
+        client.call("MULTI")
+        client.call(*look.split())
+        assert client.call("EXEC") == [sliced], look
+
+
+@pytest.mark.parametrize("metric", ["key-count", "memory-bytes", "operations"])
+@pytest.mark.parametrize("order", ["ASC", "DESC"])
+def test_slots_stay_ordered_while_keys_change(node: Any, metric: str, order: str) -> None:
+    """Equal values are ordered by slot."""
+    client, writer = node.connect(), node.connect()
+    client.send(request(f"CLUSTER SLOT-STATS ORDERBY {metric} {order}"))
+    for number in range(200):
+        writer.call("SET", f"{{{number}}}new", "v" * number)
+    rows = [(fields[fields.index(metric.encode()) + 1], slot) for slot, fields in client.reply()]
+    assert len(rows) == 16384
+    assert rows == sorted(rows, key=lambda row: (row[0] if order == "ASC" else -row[0], row[1]))
+
+
+def test_a_filtered_list_of_many_clients(node: Any) -> None:
+    clients = [node.connect() for _ in range(150)]
+    for client in clients[::50]:
+        client.call("CLIENT", "SETNAME", "wanted")
+    for asking in clients[:2]:
+        lines = asking.call("CLIENT", "LIST", "NAME", "wanted").splitlines()
+        assert [b" name=wanted " in line for line in lines] == [True] * 3
+    assert clients[0].call("CLIENT", "LIST", "TYPE", "pubsub") == b""
+
+
+def test_a_client_that_leaves_or_wants_no_reply_gets_none(node: Any) -> None:
+    leaving, silent = node.connect(), node.connect()
+    leaving.send(request(LOOKS[0]))
+    leaving.close()
+    silent.send(request("CLIENT REPLY SKIP") + request(LOOKS[0]) + request("ECHO after"))
+    assert silent.reply() == b"after"
+
+
+def test_a_message_does_not_cut_into_a_long_reply(node: Any) -> None:
+    client, publisher = node.connect(), node.connect()
+    client.call("HELLO", 3)
+    client.call("SUBSCRIBE", "news")
+    client.send(request(LOOKS[0]))
+    for _ in range(2000):
+        publisher.call("PUBLISH", "news", "text")
+    assert sorted(len(client.reply()) for _ in range(2001)) == [3] * 2000 + [16384]
