@@ -32,7 +32,7 @@ _PASSWORD_BITS = 256
 _PASSWORD_BITS_MAX = 4096
 _REASONS = ("database", "command", "key", "auth", "channel", "tls-cert")
 
-container(b"ACL", group="server", since="6.0.0", summary="A container for commands on users.")
+container(b"ACL", group="server", since="6.0.0", summary="Commands that manage users and their permissions.")
 
 
 def _check_at_most(argv: list[bytes], words: int) -> None:
@@ -69,7 +69,7 @@ def deluser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: rules of the user",
 )  # fmt: skip
 def getuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
-    """Describes a user, and who has logged in with which of its passwords."""
+    """Describes a user, and which clients have logged in with each of its passwords."""
     user = acl.users.get(argv[2])
     return call.reply.null if user is None else _described(user, call.reply, _logins(acl, user, call))
 
@@ -126,7 +126,7 @@ def _limits_of(selector: Selector) -> list[tuple[bytes, bytes]]:
     complexity=_OVER_USERS,
 )  # fmt: skip
 def list_(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
-    """Describes all users, as files do."""
+    """Describes all users, in the format of the ACL file."""
     return replies.array(call.session, acl.sorted_users(), lambda user: bulk(user.line()))
 
 
@@ -135,13 +135,13 @@ def list_(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> byt
     complexity=_OVER_USERS,
 )  # fmt: skip
 def users(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
-    """Names all users."""
+    """Lists the names of all users."""
     return replies.array(call.session, acl.sorted_users(), lambda user: bulk(user.name))
 
 
 @command(b"ACL|WHOAMI", arity=2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
 def whoami(call: Call, _argv: list[bytes]) -> bytes:
-    """Names the user of this connection."""
+    """Returns the user name of this connection."""
     return bulk(call.session.user)
 
 
@@ -172,7 +172,7 @@ def save(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: commands",
 )  # fmt: skip
 def cat(acl: Acl, _call: Call, argv: list[bytes]) -> bytes:
-    """Names the categories, or the commands of one."""
+    """Lists the command categories, or the commands in one category."""
     _check_at_most(argv, 3)
     if len(argv) == 2:
         return bulks(acl.catalog.categories())
@@ -261,27 +261,27 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
 
 _HELP = (
     "CAT [<category>]",
-    "    Name the categories of commands, or the commands of one.",
+    "    List the command categories, or the commands in one category.",
     "DELUSER <username> [<username> ...]",
     "    Remove users, and disconnect their clients.",
     "DRYRUN <username> <command> [<arg> ...]",
-    "    Tell whether a user may run a command, without running it.",
+    "    Check whether a user may run a command, without running it.",
     "GENPASS [<bits>]",
-    "    Make up a password of that many bits, 256 unless told.",
+    "    Generate a random password of the given number of bits (default: 256).",
     "GETUSER <username>",
     "    Describe a user.",
     "LIST",
-    "    Describe all users, as configuration files do.",
+    "    Describe all users, in the format of the configuration file.",
     "LOAD",
-    "    Take the users of the ACL file, in place of those there are.",
+    "    Replace all users with the users in the ACL file.",
     "LOG [<count>|RESET]",
-    "    Show what was denied lately, or forget it.",
+    "    Show recent denials, or clear the log.",
     "SAVE",
     "    Write the users to the ACL file.",
     "SETUSER <username> [<rule> ...]",
-    "    Make a user, or change one.",
+    "    Create or change a user.",
     "USERS",
-    "    Name all users.",
+    "    List the names of all users.",
     "WHOAMI",
-    "    Name the user of this connection.",
+    "    Return the user name of this connection.",
 )

@@ -31,7 +31,7 @@ _OVER_CLIENTS = "O(N), N: clients"
 UNBLOCKED = b"UNBLOCKED client unblocked via CLIENT UNBLOCK"
 PAUSED_BY_CLIENT = "client"
 
-container(b"CLIENT", group="connection", since="2.4.0", summary="A container for commands on connections.")
+container(b"CLIENT", group="connection", since="2.4.0", summary="Commands that manage client connections.")
 
 
 def _on_or_off(word: bytes) -> bool:
@@ -112,7 +112,7 @@ def getname(call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(1)", tips=_EVERYWHERE,
 )  # fmt: skip
 def setname(call: Call, argv: list[bytes]) -> bytes:
-    """Names the connection; the empty name takes the name away."""
+    """Names the connection; an empty name clears it."""
     check_attribute(argv[2], NAME_REFUSED)
     call.session.name = argv[2]
     return OK
@@ -257,7 +257,7 @@ def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|UNPAUSE", arity=2, group="connection", since="6.2.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(N), N: clients that wait", needs=Clients,
+    complexity="O(N), N: blocked clients", needs=Clients,
 )  # fmt: skip
 def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
     """Resumes the commands paused by CLIENT PAUSE."""
@@ -294,59 +294,59 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
 
 _HELP = (
     "CACHING (YES|NO)",
-    "    Say whether the client keeps what the next command reads, with OPTIN or OPTOUT.",
+    "    Choose whether the keys read by the next command are tracked, in OPTIN or OPTOUT mode.",
     "CAPA <capability> [<capability> ...]",
-    "    Tell what this client can do: REDIRECT, to be sent to the primary by a replica outside of clusters.",
+    "    Declare client capabilities. REDIRECT: a replica outside a cluster may redirect it to the primary.",
     "GETNAME",
     "    Return the name of this connection.",
     "GETREDIR",
-    "    Return the number of the connection that hears for this one while it tracks.",
+    "    Return the ID of the connection that receives this connection's invalidation messages.",
     "ID",
-    "    Return the number of this connection.",
+    "    Return this connection's ID.",
     "IMPORT-SOURCE (ON|OFF)",
-    "    While import-mode is yes: this connection copies data, and sees keys whose time is over.",
+    "    Mark this connection as importing data, so that it sees expired keys. Needs import-mode yes.",
     "INFO",
     "    Describe this connection.",
     "KILL <ip:port>",
     "    Close the connection that comes from <ip:port>.",
     "KILL <option> <value> [<option> <value> [...]]",
-    "    Close all connections that fit every option, and spare the caller. See LIST for the options.",
+    "    Close all connections that match every option, except the caller. See LIST for the options.",
     "LIST [<option> <value> [<option> <value> [...]]]",
-    "    Describe all connections, or those that fit every option:",
-    "    * ADDR (<ip:port>|<unixsocket>:0): they come from there.",
-    "    * CAPA <letters>: they can do that, r for CAPA REDIRECT.",
-    "    * DB <number>: they have selected that database.",
-    "    * FLAGS <letters>: all of these are among their flags.",
-    "    * ID <client-id> [<client-id> ...]: they have one of these numbers.",
-    "    * IDLE <seconds>: they have sent nothing for at least so long.",
-    "    * IP <ip>: they come from that address, whatever the port.",
-    "    * LADDR (<ip:port>|<unixsocket>:0): they were made to there.",
-    "    * LIB-NAME <name>, LIB-VER <version>: they use that library.",
-    "    * MAXAGE <seconds>: they are at least that old.",
-    "    * NAME <name>: they are called so.",
-    "    * SKIPME (YES|NO): leave out the caller, or not.",
-    "    * TYPE (NORMAL|PRIMARY|REPLICA|PUBSUB): they are of that type.",
-    "    * USER <username>: they are logged in under that name.",
-    "    All but IDLE, MAXAGE and SKIPME have an opposite: NOT-NAME <name>, for example.",
+    "    Describe all connections, or only the connections that match every option:",
+    "    * ADDR (<ip:port>|<unixsocket>:0): connected from this address.",
+    "    * CAPA <letters>: with these capabilities; r is CAPA REDIRECT.",
+    "    * DB <number>: with this database selected.",
+    "    * FLAGS <letters>: with all of these flags.",
+    "    * ID <client-id> [<client-id> ...]: with one of these IDs.",
+    "    * IDLE <seconds>: idle for at least this long.",
+    "    * IP <ip>: connected from this IP address, on any port.",
+    "    * LADDR (<ip:port>|<unixsocket>:0): connected to this local address.",
+    "    * LIB-NAME <name>, LIB-VER <version>: using this library or version.",
+    "    * MAXAGE <seconds>: at least this old.",
+    "    * NAME <name>: with this name.",
+    "    * SKIPME (YES|NO): whether to leave out the caller.",
+    "    * TYPE (NORMAL|PRIMARY|REPLICA|PUBSUB): of this type.",
+    "    * USER <username>: authenticated as this user.",
+    "    All options except IDLE, MAXAGE and SKIPME can be negated, for example NOT-NAME <name>.",
     "NO-EVICT (ON|OFF)",
     "    Protect this connection from being closed to free memory.",
     "NO-TOUCH (ON|OFF)",
     "    Do not count this connection's commands as uses of their keys.",
     "PAUSE <milliseconds> [WRITE|ALL]",
-    "    Let all commands wait, or those that write.",
+    "    Pause all commands, or only writes.",
     "REPLY (ON|OFF|SKIP)",
-    "    Send replies to this connection, send none, or hold back the next one.",
+    "    Turn replies to this connection on or off, or skip the next reply.",
     "SETINFO (LIB-NAME|LIB-VER) <value>",
-    "    Tell name or version of the client's library.",
+    "    Set the name or version of the client's library.",
     "SETNAME <name>",
     "    Name this connection.",
     "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]",
     "         [OPTIN] [OPTOUT] [NOLOOP]",
-    "    Be told when keys change that this connection has read, or that have a prefix.",
+    "    Turn invalidation messages on or off, for keys read by this connection or matching a prefix.",
     "TRACKINGINFO",
-    "    Describe how this connection tracks.",
+    "    Describe this connection's tracking settings.",
     "UNBLOCK <client-id> [TIMEOUT|ERROR]",
-    "    End the wait of a client in a blocking command.",
+    "    Unblock a client that is waiting in a blocking command.",
     "UNPAUSE",
-    "    End the pause that PAUSE began.",
+    "    Resume the commands paused by PAUSE.",
 )

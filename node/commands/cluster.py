@@ -23,43 +23,41 @@ from node.session.call import Call
 
 ANY_TIME = LOADING | STALE
 
-container(
-    b"CLUSTER", group="cluster", since="3.0.0", summary="Commands on the cluster that this node belongs to."
-)
+container(b"CLUSTER", group="cluster", since="3.0.0", summary="Commands that inspect and manage the cluster.")
 
 _HELP = (
     "ADDSLOTS <slot> [<slot> ...]", "    Assign slots to this node.",
     "ADDSLOTSRANGE <first> <last> [<first> <last> ...]", "    Assign ranges of slots to this node.",
-    "CANCELSLOTMIGRATIONS [ALL]", "    End all atomic migrations away from this node.",
-    "BUMPEPOCH", "    Give this node a config epoch of its own, above all others.",
+    "CANCELSLOTMIGRATIONS [ALL]", "    Cancel all outgoing atomic slot migrations.",
+    "BUMPEPOCH", "    Give this node a new config epoch, higher than all others.",
     "COUNT-FAILURE-REPORTS <node-id>", "    How many primaries report the node as failing.",
-    "COUNTKEYSINSLOT <slot>", "    How many keys of the slot are here.",
+    "COUNTKEYSINSLOT <slot>", "    How many keys this node has in the slot.",
     "DELSLOTS <slot> [<slot> ...]", "    Unassign slots, in this node's view.",
     "DELSLOTSRANGE <first> <last> [<first> <last> ...]", "    Unassign ranges of slots, in this node's view.",
     "FAILOVER [FORCE|TAKEOVER]", "    Make this replica the primary of its shard.",
     "FLUSHSLOT <slot> [ASYNC|SYNC]", "    Remove all keys of a slot from this node.",
     "FLUSHSLOTS", "    Unassign all slots of this node; it must be empty.",
     "FORGET <node-id>", "    Remove a node from this node's view.",
-    "GETKEYSINSLOT <slot> <count>", "    Up to so many keys of the slot.",
+    "GETKEYSINSLOT <slot> <count>", "    Up to <count> keys of the slot.",
     "GETSLOTMIGRATIONS", "    Atomic migrations of slots from and to this node.",
     "INFO", "    The state of the cluster and counters of the bus.",
     "KEYSLOT <key>", "    The slot of a key.",
     "LINKS", "    The bus links of this node.",
-    "MEET <ip> <port> [<bus-port>]", "    Join this node and another one.",
+    "MEET <ip> <port> [<bus-port>]", "    Join this node to another node's cluster.",
     "MIGRATESLOTS SLOTSRANGE <first> <last> [<first> <last> ...] NODE <node-id> [SLOTSRANGE ...]",
-    "    Move slots with their keys to another node at one go.",
+    "    Move slots with their keys to another node atomically.",
     "MIGRATION (IMPORT <first> <last> [<first> <last> ...]|STATUS (ID <id>|ALL)|CANCEL (ID <id>|ALL))",
-    "    Fetch slots with their keys from their owner at one go, as Redis 8 does.",
+    "    Import slots with their keys from their owner atomically, as Redis 8 does.",
     "MYID", "    The id of this node.",
     "MYSHARDID", "    The id of this node's shard.",
-    "NODES", "    The nodes as this node sees them, a line each.",
+    "NODES", "    One line for each node, as this node sees it.",
     "REPLICAS <node-id>", "    The replicas of a primary.",
-    "REPLICATE (<node-id>|NO ONE)", "    Make this node a replica of that one, or an empty primary.",
-    "RESET [HARD|SOFT]", "    Leave the cluster; HARD also takes a new id and forgets the epochs.",
+    "REPLICATE (<node-id>|NO ONE)", "    Make this node a replica of <node-id>, or an empty primary.",
+    "RESET [HARD|SOFT]", "    Leave the cluster; HARD also resets the node id and the epochs.",
     "SAVECONFIG", "    Write nodes.conf.",
     "SET-CONFIG-EPOCH <epoch>", "    Give a new node its config epoch.",
     "SETSLOT <slot> (IMPORTING|MIGRATING|NODE <node-id>|STABLE) [TIMEOUT <ms>]",
-    "    Set a slot's state, at the replicas first; fail when they do not acknowledge it in time (2 s).",
+    "    Set a slot's state, on the replicas first; fail if they do not acknowledge in time (default: 2 s).",
     "SHARDS", "    The shards with their slots and nodes.",
     "SLOTS", "    Ranges of slots with the nodes that serve them.",
     "SLOT-STATS (SLOTSRANGE <first> <last>|ORDERBY <metric> [LIMIT <n>] [ASC|DESC])", "    Counters by slot.",
@@ -296,7 +294,7 @@ def slaves(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def count_failure_reports(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Returns how many primaries have lately reported a node as failing."""
+    """Returns how many primaries have recently reported a node as failing."""
     node_id = argv[2].decode("latin-1")
     return number(access.cluster.order(lambda core, now_ms: core.count_failure_reports(node_id, now_ms)))
 
@@ -335,7 +333,7 @@ def _stands_alone(access: ClusterAccess, call: Call) -> bool:
     categories=["connection"], needs=ClusterAccess,
 )  # fmt: skip
 def asking(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
-    """Lets the next request use a slot that is still on its way to this node."""
+    """Lets the next request use a slot that this node is still importing."""
     access.require()
     call.session.asking = True
     call.session.update_guard()

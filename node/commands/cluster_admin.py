@@ -82,7 +82,7 @@ def meet(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     needs=ClusterAccess,
 )  # fmt: skip
 def forget(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
-    """Makes this node forget another, and not meet it again for a while."""
+    """Makes this node forget another node, and ignore it for a while."""
     access.cluster.order(lambda core, now_ms: core.forget(node_argument(argv[2]), now_ms))
     return OK
 
@@ -129,7 +129,7 @@ def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> 
         if not call.session.from_primary:
             raise
         log.warning(
-            f"Cannot take over as the primary wants: {refused.text.decode()}"
+            f"Cannot start the fail-over that the primary requested: {refused.text.decode()}"
         )  # others may still be elected
     return OK
 
@@ -213,7 +213,7 @@ def flushslots(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def bumpepoch(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
-    """Gives this node the greatest config epoch, without asking the others."""
+    """Gives this node the highest config epoch, without asking the others."""
     bumped, epoch = access.cluster.order(lambda core, now_ms: core.bump_epoch(now_ms))
     return simple(b"%b %d" % (b"BUMPED" if bumped else b"STILL", epoch))
 

@@ -104,7 +104,7 @@ def cancelslotmigrations(access: ClusterAccess, _call: Call, argv: list[bytes]) 
 
 @command(
     b"CLUSTER|SYNCSLOTS", arity=-3, group="cluster", since="8.4.0", flags=_ADMINISTRATION,
-    complexity="That of the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
+    complexity="Depends on the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
 def syncslots(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     """An internal command that nodes use during slot migration."""

@@ -39,7 +39,7 @@ from node.session.session import Block, Session
 
 _ACTIONS = {action.value.encode(): action for action in SlotAction}
 _BAD_ACTION = b"ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
-_FAILING_OVER = b"TRYAGAIN A fail-over is under way"
+_FAILING_OVER = b"TRYAGAIN A fail-over is in progress"
 _NO_REPLICAS = b"-NOREPLICAS Not enough good replicas to write.\r\n"
 
 

@@ -65,7 +65,7 @@ def flushslot(
     complexity="O(N), N: keys in the slots", needs=(ClusterAccess, Disposal),
 )  # fmt: skip
 def trimslots(access: ClusterAccess, disposal: Disposal, call: Call, argv: list[bytes]) -> bytes:
-    """Removes what is left of slots that other nodes own."""
+    """Removes leftover keys in slots that other nodes own."""
     access.require()
     if argv[1].upper() != b"RANGES":
         raise CommandError(b"ERR missing ranges argument")

@@ -21,7 +21,7 @@ _COUNT_RANGE = b"ERR count should be greater than or equal to -1"
 
 _NO_SUCH_LOG = b"ERR type should be one of the following: slow, large-request, large-reply"
 
-container(b"SLOWLOG", group="server", since="2.2.12", summary="Commands on the log of slow requests.")
+container(b"SLOWLOG", group="server", since="2.2.12", summary="Commands for the slow log.")
 container(
     b"COMMANDLOG",
     group="server",
@@ -78,12 +78,12 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
         "SLOWLOG",
         (
             "GET [<count>]",
-            "    Return the newest <count> entries (10; -1 for all), each as: number, Unix time,",
-            "    microseconds, request, the client's address and its name.",
+            "    Return the newest <count> entries (default: 10; -1 for all). Each has an ID, the Unix time,",
+            "    the duration in microseconds, the request, and the client's address and name.",
             "LEN",
             "    Return how many entries there are.",
             "RESET",
-            "    Forget all entries.",
+            "    Remove all entries.",
         ),
     )
 
@@ -137,14 +137,14 @@ def help_of(_call: Call, _argv: list[bytes]) -> bytes:
         "COMMANDLOG",
         (
             "GET <count> <type>",
-            "    Return the newest <count> entries (-1 for all) of a log, each as: number, Unix time,",
-            "    cost, request, the client's address and its name. <type> is one of:",
-            "    * slow: commands that took long; the cost is in microseconds.",
-            "    * large-request: commands that were long; the cost is in bytes.",
-            "    * large-reply: commands whose reply was long; the cost is in bytes.",
+            "    Return the newest <count> entries of a log (-1 for all). Each has an ID, the Unix time,",
+            "    the cost, the request, and the client's address and name. <type> is one of:",
+            "    * slow: slow commands; the cost is in microseconds.",
+            "    * large-request: commands with a large request; the cost is in bytes.",
+            "    * large-reply: commands with a large reply; the cost is in bytes.",
             "LEN <type>",
             "    Return how many entries there are.",
             "RESET <type>",
-            "    Forget all entries.",
+            "    Remove all entries.",
         ),
     )

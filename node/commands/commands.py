@@ -118,7 +118,7 @@ def getkeys(table: Table, _call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: arguments",
 )  # fmt: skip
 def getkeysandflags(table: Table, call: Call, argv: list[bytes]) -> bytes:
-    """Finds the keys in a request, and what it does to them."""
+    """Finds the keys in a request, with flags for how each is accessed."""
     return array([array([bulk(key), key_flags(flags, call.reply)]) for key, flags in _keys(table, argv[2:])])
 
 
@@ -164,14 +164,14 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
             "COUNT",
             "    Count the commands.",
             "DOCS [<command> ...]",
-            "    Document the named commands, or all.",
+            "    Return the documentation of the given commands, or of all commands.",
             "GETKEYS <request>",
             "    Find the keys in a request.",
             "GETKEYSANDFLAGS <request>",
-            "    Find the keys in a request, and what it does to them.",
+            "    Find the keys in a request, with flags for how each is accessed.",
             "INFO [<command> ...]",
-            "    Describe the named commands, or all.",
+            "    Describe the given commands, or all commands.",
             "LIST [FILTERBY (MODULE <module>|ACLCAT <category>|PATTERN <pattern>)]",
-            "    Name the commands, all or those that a filter lets pass.",
+            "    List the names of all commands, or of the commands that match a filter.",
         ),
     )

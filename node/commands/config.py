@@ -25,7 +25,9 @@ from node.session.session import Block
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
 
-container(b"CONFIG", group="server", since="2.0.0", summary="A container for commands on configuration.")
+container(
+    b"CONFIG", group="server", since="2.0.0", summary="Commands that read and change the configuration."
+)
 
 
 @command(
@@ -49,7 +51,7 @@ def get(config: Config, replies: LongReplies, call: Call, argv: list[bytes]) -> 
     tips=_EVERYWHERE, complexity="O(N), N: directives",
 )  # fmt: skip
 def set_(config: Config, loading: Loading, call: Call, argv: list[bytes]) -> bytes:
-    """Changes configuration parameters: all of those that are given, or none."""
+    """Changes configuration parameters; if any value is refused, nothing changes."""
     if len(argv) % 2:
         raise CommandError(SYNTAX)
     allowed = may_use(config[ENABLE_PROTECTED_CONFIGS], call.session.address)
@@ -104,7 +106,7 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
             "GET <pattern> [<pattern> ...]",
             "    Return the parameters that match a glob-style pattern, and their values.",
             "SET <directive> <value> [<directive> <value> ...]",
-            "    Change directives: all of them, or none when one is refused.",
+            "    Change directives. If any value is refused, nothing changes.",
             "RESETSTAT",
             "    Set the counters that INFO reports back to zero.",
             "REWRITE",

@@ -47,7 +47,7 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
 
 @command(
     b"DEBUG", arity=-2, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
-    complexity="That of the subcommand",
+    complexity="Depends on the subcommand",
     needs=(
         Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess,
     ),
@@ -76,7 +76,7 @@ def debug(
 @SUBCOMMANDS.add(
     b"DIGEST",
     arity=2,
-    help=("DIGEST", "    Tell a digest of all keys and values, by which two servers can be compared."),
+    help=("DIGEST", "    Return a digest of all keys and values, for comparing two servers."),
 )
 def _digest(_deps: DebugDeps, call: Call, _argv: list[bytes]) -> bytes:
     return simple(dataset_digest(call.databases).hex().encode())
@@ -87,7 +87,7 @@ def _digest(_deps: DebugDeps, call: Call, _argv: list[bytes]) -> bytes:
     arity=-2,
     help=(
         "DIGEST-VALUE [<key> ...]",
-        "    Tell a digest of each value, by which those of two servers can be compared.",
+        "    Return a digest of each key's value, for comparing two servers.",
     ),
 )
 def _digest_value(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
@@ -131,7 +131,7 @@ def _log(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
     return OK
 
 
-@SUBCOMMANDS.add(b"OBJECT", arity=3, help=("OBJECT <key>", "    Tell how a value is stored."))
+@SUBCOMMANDS.add(b"OBJECT", arity=3, help=("OBJECT <key>", "    Describe how a value is stored."))
 def _object(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
     """A value's address, its encoding, and its size in a snapshot."""
     value = call.peek(argv[2])
@@ -147,8 +147,8 @@ def _object(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
     arity=-2,
     help=(
         "RELOAD [NOSAVE] [NOFLUSH] [MERGE]",
-        "    Save the data set, empty the server and load the data again; each of the first two steps may be",
-        "    left out, and with MERGE keys of the file replace those that are there.",
+        "    Save the data set, empty the server and load the data again. NOSAVE and NOFLUSH skip the first",
+        "    and second step. With MERGE, keys in the file replace existing keys.",
     ),
 )
 def _reload(deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
@@ -176,7 +176,7 @@ def _reload(deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
     arity=3,
     help=(
         "SET-ACTIVE-EXPIRE (0|1)",
-        "    Expire keys in the background (1), or only when they are touched (0).",
+        "    Expire keys in the background (1), or only when they are accessed (0).",
     ),
 )
 def _set_active_expire(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
@@ -189,7 +189,7 @@ def _set_active_expire(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes
 @SUBCOMMANDS.add(
     b"SLEEP",
     arity=3,
-    help=("SLEEP <seconds>", "    Stop the server for some seconds, which may be a fraction."),
+    help=("SLEEP <seconds>", "    Block the server for the given number of seconds; fractions are allowed."),
 )
 def _sleep(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
     time.sleep(max(0.0, finite_float(argv[2])))
@@ -201,7 +201,7 @@ def _sleep(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
     arity=4,
     help=(
         "SLOTMIGRATION (PREVENT-PAUSE|PREVENT-FAILOVER) (0|1)",
-        "    Keep atomic slot migrations from holding writers back, or from taking over the slots that",
+        "    Prevent atomic slot migrations from pausing writes, or from taking over the slots that",
         "    they were granted.",
     ),
 )

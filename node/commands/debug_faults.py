@@ -25,12 +25,12 @@ FAULT_SUBCOMMANDS = Subcommands()
     arity=-3,
     help=(
         "FAULT CUT-OFF <milliseconds> <peer> [<peer> ...]",
-        "    Lose all that the bus carries to and from these peers (node ids), and refuse to connect to them",
-        "    for replication or MIGRATE (host:port). Ends by itself.",
+        "    Drop all bus messages to and from these peers (node ids), and refuse to connect to them",
+        "    for replication or MIGRATE (host:port). Ends after <milliseconds>.",
         "FAULT SLOW-SYNC <delay-ms> <milliseconds>",
-        "    Delay every sync of the AOF and of nodes.conf. Ends by itself.",
+        "    Delay every fsync of the AOF and of nodes.conf. Ends after <milliseconds>.",
         "FAULT (HEAL|STATUS)",
-        "    End all faults; or tell which there are.",
+        "    End all faults, or list the active faults.",
     ),
 )
 def _fault(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
@@ -59,7 +59,7 @@ def _cut_off(faults: Faults, log: Log, for_ms: int, peers: list[bytes]) -> None:
     for peer in peers:
         if not _PEER.fullmatch(peer):
             raise CommandError(b"ERR a peer is a node id or host:port, not '%b'" % peer[:128])
-    log.warning(f"DEBUG FAULT: {len(peers)} names of peers are cut off for {for_ms} ms")
+    log.warning(f"DEBUG FAULT: {len(peers)} peer names are cut off for {for_ms} ms")
     faults.cut_off(frozenset(peer.decode("utf-8", "backslashreplace") for peer in peers), for_ms)
 
 

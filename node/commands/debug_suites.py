@@ -45,7 +45,7 @@ def _switch(value: bytes) -> bool:
     arity=2,
     help=(
         "CONFIG-REWRITE-FORCE-ALL",
-        "    Like CONFIG REWRITE, but with every directive, those at their defaults too.",
+        "    Like CONFIG REWRITE, but also write the directives that have their default value.",
     ),
 )
 def _rewrite_config(deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
@@ -58,7 +58,7 @@ def _rewrite_config(deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
     arity=3,
     help=(
         "DROP-CLUSTER-PACKET-FILTER <type>",
-        "    Pass over every message of this type that comes by the cluster's bus; -1 ends that.",
+        "    Drop every incoming cluster bus message of this type; -1 stops dropping.",
     ),
 )
 def _drop_messages(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
@@ -73,7 +73,7 @@ def _drop_messages(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
     arity=3,
     help=(
         "PAUSE-CRON (0|1)",
-        "    Stop background work: active expiry, rates, time-outs; or go on with it.",
+        "    Pause or resume background work: active expiry, rates and time-outs.",
     ),
 )
 def _pause_cron(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
@@ -86,7 +86,7 @@ def _pause_cron(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
     arity=3,
     help=(
         "QUICKLIST-PACKED-THRESHOLD <size>",
-        "    Do nothing: here lists keep elements of any size in the same way.",
+        "    No effect: lists store elements of all sizes in the same way.",
     ),
 )
 def _packed_threshold(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
@@ -101,7 +101,7 @@ def _packed_threshold(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes
     arity=4,
     help=(
         "REPLYBUFFER (PEAK-RESET-TIME (<milliseconds>|NEVER|RESET)|RESIZING (0|1))",
-        "    Do nothing: here clients have no buffers that stay between replies.",
+        "    No effect: clients keep no buffers between replies.",
     ),
 )
 def _reply_buffer(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
@@ -136,7 +136,7 @@ def _allow_in_scripts(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
     arity=-3,
     help=(
         "POPULATE <count> [<prefix>] [<size>]",
-        "    Make strings `key:0`, `key:1` and so on that are not there. Replicas and the AOF are not told.",
+        "    Create the strings `key:0`, `key:1`, ... if missing. Not propagated to replicas or the AOF.",
     ),
 )
 def _populate(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
@@ -168,7 +168,7 @@ def _make_strings(call: Call, count: bytes, prefix: bytes = b"key", size: bytes 
     arity=3,
     help=(
         "HTSTATS <database>",
-        "    Tell how many keys and deadlines a database has, and what its tables take.",
+        "    Return the number of keys and expiry times in a database, and the size of its tables.",
     ),
 )
 def _htstats(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
@@ -196,7 +196,7 @@ def _table(count: int, size_bytes: int) -> bytes:
     arity=3,
     help=(
         "HTSTATS-KEY <key>",
-        "    Tell how many elements a hash, set or sorted set has that is kept in a table.",
+        "    Return the number of elements in a hash, set or sorted set that is stored as a table.",
     ),
 )
 def _htstats_key(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
@@ -255,7 +255,7 @@ _SAMPLES: dict[bytes, Callable[[Encoder], bytes]] = {
     arity=3,
     help=(
         "PROTOCOL <type>",
-        "    Reply with a value of this type; an unknown one is answered with a list.",
+        "    Reply with a value of this type; the error for an unknown type lists all types.",
     ),
 )
 def _protocol(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:

@@ -40,7 +40,7 @@ from node.values.glob import compile_glob
 
 _CATEGORIES = ("scripting",)
 _RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
-_COST = "That of the function"
+_COST = "Depends on the function"
 _WORST = "We cannot tell how the keys will be used so we assume the worst, "
 _EVERYWHERE = ("request_policy:all_shards", "response_policy:all_succeeded")
 
@@ -69,7 +69,7 @@ def fcall_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     return scripting.fcall(call.session, argv, read_only=True)
 
 
-container(b"FUNCTION", group="scripting", since="7.0.0", summary="Commands on libraries of functions.")
+container(b"FUNCTION", group="scripting", since="7.0.0", summary="Commands that manage function libraries.")
 
 
 @command(
@@ -197,7 +197,7 @@ def function_stats(scripting: Scripting, call: Call, _argv: list[bytes]) -> byte
 
 
 declare_kill(
-    b"FUNCTION|KILL", "7.0.0", "Ends the running function, if it has not written.", wants_function=True
+    b"FUNCTION|KILL", "7.0.0", "Stops the running function, unless it has written data.", wants_function=True
 )
 
 
@@ -243,17 +243,17 @@ def function_help(_call: Call, _argv: list[bytes]) -> bytes:
             "DELETE <LIBRARY NAME>",
             "    Delete a library.",
             "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
-            "    Tell of each library its name, engine and functions, and its code if wanted.",
+            "    List each library's name, engine and functions, and optionally its code.",
             "STATS",
-            "    Tell the function that runs, and how many libraries and functions there are.",
+            "    Show the running function, and the number of libraries and functions.",
             "KILL",
-            "    End the function that runs, unless it has written.",
+            "    Stop the running function, unless it has written data.",
             "FLUSH [ASYNC|SYNC]",
             "    Delete all libraries.",
             "DUMP",
-            "    All libraries as one payload.",
+            "    Return all libraries as one payload.",
             "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
-            "    Load the libraries of a payload: in place of all (FLUSH), beside the others (APPEND, unless",
-            "    given), or in place of those with the same names (REPLACE).",
+            "    Load the libraries in a payload. FLUSH deletes all existing libraries first, APPEND (the",
+            "    default) keeps them, and REPLACE overwrites libraries with the same names.",
         ),
     )

@@ -15,7 +15,7 @@ from node.session.session import Block
     tips=("nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
 )  # fmt: skip
 def info(info: Info, key_sizes: KeySizes, call: Call, argv: list[bytes]) -> bytes | Block:
-    """Returns what there is to know about the server, in sections."""
+    """Returns the server's state and statistics, in sections."""
     wanted = argv[1:]
     if b"keysizes" in map(bytes.lower, wanted):
         return key_sizes.answer(call.session, lambda: call.reply.verbatim(info.text(wanted)))

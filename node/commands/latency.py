@@ -17,7 +17,7 @@ from node.session.session import Block
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _TIPS = ("nondeterministic_output", "request_policy:all_nodes", "response_policy:special")
 
-container(b"LATENCY", group="server", since="2.8.13", summary="Commands on what has held clients up.")
+container(b"LATENCY", group="server", since="2.8.13", summary="Commands that report on latency.")
 
 
 @command(
@@ -120,12 +120,12 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
             "GRAPH <event>",
             "    Draw the spikes of an event.",
             "HISTOGRAM [<command> ...]",
-            "    Return how many calls of commands took how long, cumulated by powers of two.",
+            "    Return the cumulative latency distribution of commands, in power-of-two buckets.",
             "HISTORY <event>",
-            "    Return Unix time and milliseconds of the spikes of an event.",
+            "    Return the Unix time and duration in milliseconds of each spike of an event.",
             "LATEST",
-            "    Return the latest spike of each event, and its worst.",
+            "    Return the latest and the worst spike of each event.",
             "RESET [<event> ...]",
-            "    Forget the spikes of events (default: all); return how many events were forgotten.",
+            "    Clear the spikes of events (default: all); return how many events were cleared.",
         ),
     )

@@ -26,7 +26,7 @@ _DENIED = (
 _NOT_LOADED = b"ERR Error loading the extension. Please check the server logs."
 _CHANGES = ADMIN | NOSCRIPT | NO_ASYNC_LOADING
 
-container(b"MODULE", group="server", since="4.0.0", summary="Commands on modules.")
+container(b"MODULE", group="server", since="4.0.0", summary="Commands that manage modules.")
 
 
 def _check_allowed(config: Config, call: Call) -> None:
@@ -68,7 +68,7 @@ def loadex(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> b
         settings[argv[at + 1]] = argv[at + 2]
         at += 3
     if at < len(argv) and argv[at].upper() != b"ARGS":
-        modules.log_failure(argv[2], f"CONFIG or ARGS is wanted, not {quote(argv[at]).decode()}")
+        modules.log_failure(argv[2], f"expected CONFIG or ARGS, not {quote(argv[at]).decode()}")
         raise CommandError(_NOT_LOADED)
     return _load(modules, argv[2], argv[at + 1 :], settings)
 
@@ -78,7 +78,7 @@ def loadex(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> b
     needs=(Config, Modules),
 )  # fmt: skip
 def unload(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
-    """Takes a module's commands away."""
+    """Unloads a module and removes its commands."""
     _check_allowed(config, call)
     try:
         modules.unload(argv[2])
@@ -103,11 +103,11 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
         "MODULE",
         (
             "LIST",
-            "    Tell which modules are loaded.",
+            "    List the loaded modules.",
             "LOAD <path> [<arg> ...]",
-            "    Load the Python file at <path>; the arguments are for its on_load.",
+            "    Load the Python file at <path>; the arguments are passed to its on_load.",
             "LOADEX <path> [CONFIG <name> <value> ...] [ARGS <arg> ...]",
-            "    The same, with values for the module's settings, by the names <module>.<setting>.",
+            "    Like LOAD, with values for the module's settings, which are named <module>.<setting>.",
             "UNLOAD <name>",
             "    Unload a module.",
         ),

@@ -6,7 +6,7 @@ from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, command, container
 from node.session.call import Call
 
-container(b"OBJECT", group="generic", since="2.2.3", summary="Commands that look inside of keys.")
+container(b"OBJECT", group="generic", since="2.2.3", summary="Commands that inspect keys.")
 
 
 @command(
@@ -23,7 +23,7 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
             "FREQ <key>",
             "    Return how often a key is used, on a logarithmic scale (LFU policies only).",
             "IDLETIME <key>",
-            "    Return for how many seconds a key has not been used (not with LFU policies).",
+            "    Return the number of seconds since a key was last used (not with LFU policies).",
             "REFCOUNT <key>",
             "    Return how many references there are to the value of a key.",
         ),

@@ -35,7 +35,7 @@ _SUBSCRIBE = _UNSUBSCRIBE | DENYOOM
 _PUBLISH = PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE
 _LOOK = PUBSUB | LOADING | STALE
 
-container(b"PUBSUB", group="pubsub", since="2.8.0", summary="A container for commands on subscriptions.")
+container(b"PUBSUB", group="pubsub", since="2.8.0", summary="Commands that inspect subscriptions.")
 
 
 def _pushed(call: Call, confirmations: bytes) -> bytes:
@@ -85,7 +85,7 @@ def ssubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: channels",
 )  # fmt: skip
 def unsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Stops listening to channels, or to all."""
+    """Unsubscribes from the given channels, or from all channels."""
     return _pushed(call, pubsub.unsubscribe(call.session, argv[1:]))
 
 
@@ -94,7 +94,7 @@ def unsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: patterns",
 )  # fmt: skip
 def punsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Stops listening to channels that match patterns, or to all such."""
+    """Unsubscribes from the given patterns, or from all patterns."""
     return _pushed(call, pubsub.unsubscribe_patterns(call.session, argv[1:]))
 
 
@@ -104,7 +104,7 @@ def punsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: channels",
 )  # fmt: skip
 def sunsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Stops listening to shard channels, or to all."""
+    """Unsubscribes from the given shard channels, or from all shard channels."""
     return _pushed(call, pubsub.unsubscribe_shard(call.session, argv[1:]))
 
 
@@ -205,7 +205,7 @@ _HELP = (
     "NUMPAT",
     "    Return the number of patterns that clients are subscribed to.",
     "NUMSUB [<channel> ...]",
-    "    Return the number of subscribers of each channel, patterns aside.",
+    "    Return the number of subscribers of each channel, not counting pattern subscriptions.",
     "SHARDCHANNELS [<pattern>]",
     "    Return the shard channels that clients are subscribed to.",
     "SHARDNUMSUB [<shardchannel> ...]",

@@ -32,7 +32,7 @@ _CATEGORIES = ("scripting",)
 _RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
 _WRITES = _RUNS | MAY_REPLICATE
 _READS = _RUNS | READONLY
-_COST = "That of the script"
+_COST = "Depends on the script"
 _WORST = "We cannot tell how the keys will be used so we assume the worst, "
 _RW_KEYS = [counted_keys(2, RW | ACCESS | UPDATE, _WORST + "RW and UPDATE")]
 _RO_KEYS = [counted_keys(2, RO | ACCESS, _WORST + "RO and ACCESS")]
@@ -74,7 +74,7 @@ def evalsha_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     return scripting.evalsha(call.session, argv, read_only=True)
 
 
-container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands on scripts in Lua.")
+container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands that manage Lua scripts.")
 
 
 @command(
@@ -125,7 +125,9 @@ def declare_kill(name: bytes, since: str, summary: str, *, wants_function: bool)
     )(kill)  # fmt: skip
 
 
-declare_kill(b"SCRIPT|KILL", "2.6.0", "Ends the running script, if it has not written.", wants_function=False)
+declare_kill(
+    b"SCRIPT|KILL", "2.6.0", "Stops the running script, unless it has written data.", wants_function=False
+)
 
 
 @command(
@@ -168,14 +170,14 @@ def script_help(_call: Call, _argv: list[bytes]) -> bytes:
             "DEBUG (YES|SYNC|NO)",
             "    Set the debug mode for subsequent scripts executed.",
             "EXISTS <sha1> [<sha1> ...]",
-            "    Tell which scripts are remembered.",
+            "    Check which scripts are in the script cache.",
             "FLUSH [ASYNC|SYNC]",
-            "    Forget all scripts.",
+            "    Empty the script cache.",
             "KILL",
-            "    End the script that runs, unless it has written.",
+            "    Stop the running script, unless it has written data.",
             "LOAD <script>",
-            "    Remember a script without running it.",
+            "    Add a script to the cache without running it.",
             "SHOW <sha1>",
-            "    Tell the text of a script.",
+            "    Return the source of a cached script.",
         ),
     )

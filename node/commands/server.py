@@ -89,7 +89,7 @@ def _flush(
 
 @command(
     b"SWAPDB", arity=3, group="server", since="4.0.0", flags=WRITE | FAST, categories=_DESTRUCTIVE,
-    complexity="O(N), N: clients that watch keys or wait for them",
+    complexity="O(N), N: clients that watch keys or are blocked on them",
     needs=Config,
 )  # fmt: skip
 def swapdb(config: Config, call: Call, argv: list[bytes]) -> bytes:

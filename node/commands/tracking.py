@@ -103,7 +103,7 @@ def _redirect_id(tracked: Tracked | None) -> int:
     complexity="O(1)",
 )  # fmt: skip
 def trackinginfo(call: Call, _argv: list[bytes]) -> bytes:
-    """Tells how this connection's reads are tracked."""
+    """Describes how this connection's reads are tracked."""
     tracked = call.session.tracked
     fields = [
         (bulk(b"flags"), call.reply.set_of_bulks(_flags(tracked))),

@@ -21,14 +21,14 @@ _CATEGORIES = ("transaction",)
     complexity="O(1)", needs=Transactions,
 )  # fmt: skip
 def multi(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
-    """Begins a transaction: requests are queued until EXEC."""
+    """Starts a transaction: requests are queued until EXEC."""
     transactions.begin(call.session)
     return OK
 
 
 @command(
     b"EXEC", arity=1, group="transactions", since="1.2.0", flags=NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG,
-    categories=_CATEGORIES, complexity="That of the queued requests", needs=Transactions,
+    categories=_CATEGORIES, complexity="Depends on the queued commands", needs=Transactions,
 )  # fmt: skip
 def exec_(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes:
     """Executes all commands of a transaction."""
@@ -55,7 +55,7 @@ def discard(transactions: Transactions, call: Call, _argv: list[bytes]) -> bytes
     keys=[keys(1, RO)], complexity="O(N), N: keys", needs=Transactions,
 )  # fmt: skip
 def watch(transactions: Transactions, call: Call, argv: list[bytes]) -> bytes:
-    """Lets the next transaction run only if these keys do not change before."""
+    """Makes the next transaction abort if any of these keys changes before EXEC."""
     transactions.watch(call.session, argv[1:])
     return OK
 

@@ -20,7 +20,7 @@ def document() -> str:
     lines += [
         _row(directive, directive.doc) for directive in shown if not directive.ignored + directive.later
     ]
-    lines += ["", "Accepted and shown, but not served yet:", "", *_head("what does not happen yet")]
+    lines += ["", "Accepted and shown, but not supported yet:", "", *_head("limitation")]
     lines += [_row(directive, directive.later) for directive in shown if directive.later]
     lines += ["", "Accepted and shown, without effect:", "", *_head("why")]
     lines += [_row(directive, directive.ignored) for directive in shown if directive.ignored]

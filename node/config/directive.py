@@ -101,7 +101,7 @@ class Directive(Generic[T]):
     @property
     def unserved_line(self) -> str:
         """The log line for a value that asks for a feature that is not implemented yet."""
-        return f"Directive {self.name} is accepted but not served yet: {self.later}"
+        return f"Directive {self.name} is accepted but not supported yet: {self.later}"
 
     def format(self, value: T) -> bytes:
         """As CONFIG GET prints it."""

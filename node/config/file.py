@@ -165,7 +165,7 @@ class _Reader:
     def read_file(self, path: str, included_by: Line | None) -> None:
         real = os.path.realpath(path)
         if real in self.open_files or len(self.open_files) >= _INCLUDE_DEPTH:
-            raise ConfigFileError(f"include goes round in a circle, or too deep, at '{path}'", included_by)
+            raise ConfigFileError(f"include is circular or nested too deeply at '{path}'", included_by)
         try:
             with open(path, "rb") as file:
                 text = file.read()
@@ -236,7 +236,7 @@ class _Reader:
         if config[CLUSTER_ENABLED]:
             if not config[CLUSTER_PORT] and config[PORT] > _PORT_MAX - BUS_PORT_OFFSET:
                 raise ConfigFileError(
-                    f"the bus needs a port {BUS_PORT_OFFSET} above this one: choose one up to "
+                    f"the cluster bus uses this port + {BUS_PORT_OFFSET}: choose a port up to "
                     f"{_PORT_MAX - BUS_PORT_OFFSET}, or set cluster-port",
                     self.at.get(PORT),
                 )

@@ -35,8 +35,8 @@ def split_line(line: bytes) -> tuple[list[bytes], bytes]:
         directive = BY_NAME.get(name)
         if directive is not None and directive.sensitive:
             raise ConfigError(
-                "'#' may begin a comment or be part of the value: put the comment on a line of its own, or "
-                "the value into quotes"
+                "'#' could start a comment or be part of the value: put the comment on its own line, or "
+                "quote the value"
             )
         return words, comment
     words = split_words(line)

@@ -48,24 +48,30 @@ _NOT_IN_PYTHON = "Python's ssl module leaves it to OpenSSL"
 
 # --- Network ------------------------------------------------------------------------------------------------
 
-PORT = integer("port", 6379, "TCP port for clients; 0 is none.", high=65535)
-BIND = special("bind", Addresses(), ("*", "-::*"), "Addresses to listen on; with a leading - optional ones.")
+PORT = integer("port", 6379, "TCP port for clients; 0 disables it.", high=65535)
+BIND = special(
+    "bind", Addresses(), ("*", "-::*"), "Addresses to listen on; a leading - marks one as optional."
+)
 BIND_SOURCE_ADDR = optional("bind-source-addr", "Address that outgoing connections come from.")
 UNIXSOCKET = optional("unixsocket", "Path of a unix socket to listen on.", mutable=False)
 UNIXSOCKETPERM = octal(
     "unixsocketperm", 0, "Mode of the unix socket; 0 leaves it alone.", 0o777, mutable=False
 )
 UNIXSOCKETGROUP = optional("unixsocketgroup", "Group that owns the unix socket.", mutable=False)
-PROTECTED_MODE = yes_no("protected-mode", True, "Without a password, serve only clients of this machine.")
+PROTECTED_MODE = yes_no("protected-mode", True, "Without a password, accept only local clients.")
 TCP_BACKLOG = integer("tcp-backlog", 511, "Connections the kernel queues before accept.", mutable=False)
-TCP_KEEPALIVE = integer("tcp-keepalive", 300, "Seconds between keep-alive probes; 0 is none.")
+TCP_KEEPALIVE = integer("tcp-keepalive", 300, "Seconds between keep-alive probes; 0 disables them.")
 TIMEOUT = integer("timeout", 0, "Seconds after which an idle client is closed; 0 is never.")
-MAXCLIENTS = integer("maxclients", 10000, "Clients served at once.", low=1, high=UINT_MAX)
+MAXCLIENTS = integer("maxclients", 10000, "Maximum number of connected clients.", low=1, high=UINT_MAX)
 MAX_NEW_CONNECTIONS_PER_CYCLE = integer(
-    "max-new-connections-per-cycle", 10, "Connections accepted in one turn of the loop.", low=1, high=1000
+    "max-new-connections-per-cycle", 10, "Connections accepted per event loop iteration.", low=1, high=1000
 )
 MAX_NEW_TLS_CONNECTIONS_PER_CYCLE = integer(
-    "max-new-tls-connections-per-cycle", 1, "The same for TLS.", low=1, high=1000
+    "max-new-tls-connections-per-cycle",
+    1,
+    "TLS connections accepted per event loop iteration.",
+    low=1,
+    high=1000,
 )
 CLIENT_QUERY_BUFFER_LIMIT = memory(
     "client-query-buffer-limit", 1024 * MB, "Bytes of a request that a client may have pending.", low=MB
@@ -94,20 +100,28 @@ SUPERVISED = choice(
     "supervised",
     ("upstart", "systemd", "auto", "no"),
     "no",
-    "Tell the service manager when the node is ready.",
+    "Notify the service manager when the node is ready.",
     mutable=False,
 )
 PIDFILE = optional("pidfile", "File that holds the process id while the node runs.", mutable=False)
 DIR = special(
-    "dir", Directory(), "", "Working directory: where files are.", protected=True, deny_loading=True
+    "dir",
+    Directory(),
+    "",
+    "Working directory, which holds the node's files.",
+    protected=True,
+    deny_loading=True,
 )
 LOGLEVEL = choice(
-    "loglevel", ("debug", "verbose", "notice", "warning", "nothing"), "notice", "Least level that is logged."
+    "loglevel", ("debug", "verbose", "notice", "warning", "nothing"), "notice", "Lowest level that is logged."
 )
 LOGFILE = text("logfile", "", "Log file; empty is standard output.", mutable=False)
-LOG_FORMAT = choice("log-format", ("legacy", "logfmt"), "legacy", "Form of log lines.")
+LOG_FORMAT = choice("log-format", ("legacy", "logfmt"), "legacy", "Format of log lines.")
 LOG_TIMESTAMP_FORMAT = choice(
-    "log-timestamp-format", ("legacy", "iso8601", "milliseconds"), "legacy", "Form of times in log lines."
+    "log-timestamp-format",
+    ("legacy", "iso8601", "milliseconds"),
+    "legacy",
+    "Format of timestamps in log lines.",
 )
 SYSLOG_ENABLED = yes_no("syslog-enabled", False, "Log to syslog too.", mutable=False)
 SYSLOG_IDENT = text("syslog-ident", "redis", "Name in syslog.", mutable=False)
@@ -120,21 +134,23 @@ SYSLOG_FACILITY = choice(
 )
 ALWAYS_SHOW_LOGO = yes_no("always-show-logo", False, "Show the banner in log files too.", mutable=False)
 SHUTDOWN_TIMEOUT = integer("shutdown-timeout", 10, "Seconds a shutdown waits for lagging replicas.")
-SHUTDOWN_ON_SIGINT = special("shutdown-on-sigint", ShutdownFlags(), frozenset(), "How SIGINT ends the node.")
+SHUTDOWN_ON_SIGINT = special(
+    "shutdown-on-sigint", ShutdownFlags(), frozenset(), "How the node shuts down on SIGINT."
+)
 SHUTDOWN_ON_SIGTERM = special(
-    "shutdown-on-sigterm", ShutdownFlags(), frozenset(), "How SIGTERM ends the node."
+    "shutdown-on-sigterm", ShutdownFlags(), frozenset(), "How the node shuts down on SIGTERM."
 )
 HZ = integer(
     "hz",
     10,
-    "Rounds of background work a second.",
+    "Rounds of background work per second.",
     cap=(1, 500),
-    ignored="background work waits for deadlines, and looks round up to ten times a second",
+    ignored="background work runs when it is due, with periodic checks up to ten times a second",
 )
 IO_THREADS = integer(
     "io-threads",
     1,
-    "Threads that receive and send, the one that runs commands counted in.",
+    "Threads for network I/O, including the main thread.",
     low=1,
     high=128,
     mutable=False,
@@ -142,14 +158,14 @@ IO_THREADS = integer(
 EVENTS_PER_IO_THREAD = integer(
     "events-per-io-thread",
     2,
-    "Clients that must be ready at the same time, for each thread, before threads are given work.",
+    "Clients per thread that must be ready at the same time before I/O threads are used.",
 )
-AVAILABILITY_ZONE = text("availability-zone", "", "Zone that INFO and CLUSTER SLOTS tell.", checks.zone)
+AVAILABILITY_ZONE = text("availability-zone", "", "Zone that INFO and CLUSTER SLOTS report.", checks.zone)
 
 # --- Access -------------------------------------------------------------------------------------------------
 
 REQUIREPASS = secret("requirepass", "Password of the default user.")
-ACLFILE = text("aclfile", "", "File of users.", mutable=False)
+ACLFILE = text("aclfile", "", "File that defines the ACL users.", mutable=False)
 ACLLOG_MAX_LEN = integer("acllog-max-len", 128, "Entries ACL LOG keeps.", high=LONG_MAX)
 ACL_PUBSUB_DEFAULT = choice(
     "acl-pubsub-default",
@@ -178,7 +194,7 @@ ENABLE_MODULE_COMMAND = choice(
 # --- Keyspace, memory and values ----------------------------------------------------------------------------
 
 DATABASES = integer(
-    "databases", 16, "Numbered databases; a cluster's are cluster-databases.", low=1, mutable=False
+    "databases", 16, "Number of databases; a cluster uses cluster-databases instead.", low=1, mutable=False
 )
 MAXMEMORY = memory("maxmemory", 0, "Memory for data; 0: no limit.", high=ULONG_MAX)
 MAXMEMORY_POLICY = choice(
@@ -194,39 +210,41 @@ MAXMEMORY_POLICY = choice(
         "noeviction",
     ),
     "noeviction",
-    "Which keys go when memory is full.",
+    "Which keys are evicted when memory is full.",
 )
-MAXMEMORY_SAMPLES = integer("maxmemory-samples", 5, "Keys compared for an eviction.", low=1)
+MAXMEMORY_SAMPLES = integer("maxmemory-samples", 5, "Keys sampled for each eviction.", low=1)
 MAXMEMORY_EVICTION_TENACITY = integer(
     "maxmemory-eviction-tenacity", 10, "How long an eviction may keep clients waiting.", high=100
 )
 LFU_LOG_FACTOR = integer("lfu-log-factor", 10, "How slowly frequency counters grow.")
-LFU_DECAY_TIME = integer("lfu-decay-time", 1, "Minutes for a frequency counter to lose one.")
-ACTIVE_EXPIRE_EFFORT = integer("active-expire-effort", 1, "Time spent on expired keys.", low=1, high=10)
+LFU_DECAY_TIME = integer("lfu-decay-time", 1, "Minutes until a frequency counter drops by one.")
+ACTIVE_EXPIRE_EFFORT = integer(
+    "active-expire-effort", 1, "Effort spent on removing expired keys.", low=1, high=10
+)
 IMPORT_MODE = yes_no("import-mode", False, "Keys neither expire nor are evicted while they are imported.")
 NOTIFY_KEYSPACE_EVENTS = special("notify-keyspace-events", KeyspaceEvents(), 0, "Events that are published.")
 HASH_MAX_LISTPACK_ENTRIES = integer(
     "hash-max-listpack-entries",
     512,
-    "Fields of a compact hash.",
+    "Maximum fields in a compact hash.",
     high=LONG_MAX,
     alias="hash-max-ziplist-entries",
 )
 HASH_MAX_LISTPACK_VALUE = memory(
-    "hash-max-listpack-value", 64, "Longest item of a compact hash.", alias="hash-max-ziplist-value"
+    "hash-max-listpack-value", 64, "Longest field or value in a compact hash.", alias="hash-max-ziplist-value"
 )
 LIST_MAX_LISTPACK_SIZE = integer(
     "list-max-listpack-size",
     -2,
-    "Items of a list node, or -1 to -5 for 4 to 64 kb.",
+    "Maximum elements in a list node, or -1 to -5 for 4 to 64 kb.",
     low=-INT_MAX - 1,
     alias="list-max-ziplist-size",
 )
 SET_MAX_INTSET_ENTRIES = integer(
-    "set-max-intset-entries", 512, "Members of a set of integers.", high=LONG_MAX
+    "set-max-intset-entries", 512, "Maximum members in an intset.", high=LONG_MAX
 )
 SET_MAX_LISTPACK_ENTRIES = integer(
-    "set-max-listpack-entries", 128, "Members of a compact set.", high=LONG_MAX
+    "set-max-listpack-entries", 128, "Maximum members in a compact set.", high=LONG_MAX
 )
 SET_MAX_LISTPACK_VALUE = integer(
     "set-max-listpack-value", 64, "Longest member of a compact set.", high=LONG_MAX
@@ -234,7 +252,7 @@ SET_MAX_LISTPACK_VALUE = integer(
 ZSET_MAX_LISTPACK_ENTRIES = integer(
     "zset-max-listpack-entries",
     128,
-    "Members of a compact sorted set.",
+    "Maximum members in a compact sorted set.",
     high=LONG_MAX,
     alias="zset-max-ziplist-entries",
 )
@@ -242,27 +260,27 @@ ZSET_MAX_LISTPACK_VALUE = memory(
     "zset-max-listpack-value", 64, "Longest member of a compact sorted set.", alias="zset-max-ziplist-value"
 )
 HLL_SPARSE_MAX_BYTES = memory("hll-sparse-max-bytes", 3000, "Longest sparse HyperLogLog.")
-STREAM_NODE_MAX_BYTES = memory("stream-node-max-bytes", 4096, "Bytes of a stream node; 0: no limit.")
+STREAM_NODE_MAX_BYTES = memory("stream-node-max-bytes", 4096, "Maximum bytes in a stream node; 0: no limit.")
 STREAM_NODE_MAX_ENTRIES = integer(
-    "stream-node-max-entries", 100, "Entries of a stream node; 0: no limit.", high=LONG_MAX
+    "stream-node-max-entries", 100, "Maximum entries in a stream node; 0: no limit.", high=LONG_MAX
 )
 ARRAY_SLICE_SIZE = integer(
     "array-slice-size",
     4096,
-    "Places of a slice of an array.",
+    "Number of indices in each slice of an array.",
     low=256,
     high=65536,
     check=checks.power_of_two("array-slice-size"),
 )
-ARRAY_SPARSE_KMAX = integer("array-sparse-kmax", 10, "Elements of a slice that is stored sparsely.", high=256)
+ARRAY_SPARSE_KMAX = integer("array-sparse-kmax", 10, "Maximum elements in a sparse array slice.", high=256)
 ARRAY_SPARSE_KMIN = integer(
-    "array-sparse-kmin", 5, "Elements with which a dense slice becomes sparse again.", high=256
+    "array-sparse-kmin", 5, "Element count at which a dense slice becomes sparse again.", high=256
 )
 STREAM_IDMP_DURATION = integer(
-    "stream-idmp-duration", 100, "Seconds for which IDs of producers are kept.", low=1, high=86_400
+    "stream-idmp-duration", 100, "Seconds for which producers' idempotency IDs are kept.", low=1, high=86_400
 )
 STREAM_IDMP_MAXSIZE = integer(
-    "stream-idmp-maxsize", 100, "IDs that are kept of each producer.", low=1, high=10_000
+    "stream-idmp-maxsize", 100, "Idempotency IDs kept per producer.", low=1, high=10_000
 )
 LAZYFREE_LAZY_EVICTION = yes_no("lazyfree-lazy-eviction", True, "Free large evicted values later.")
 LAZYFREE_LAZY_EXPIRE = yes_no("lazyfree-lazy-expire", True, "Free large expired values later.")
@@ -275,7 +293,7 @@ LAZYFREE_LAZY_USER_FLUSH = yes_no("lazyfree-lazy-user-flush", True, "FLUSHALL me
 SLOWLOG_LOG_SLOWER_THAN = integer(
     "slowlog-log-slower-than",
     10000,
-    "Microseconds that make a command slow; -1 is none.",
+    "Microseconds after which a command is logged as slow; -1 disables the log.",
     low=-1,
     high=LONG_MAX,
     alias="commandlog-execution-slower-than",
@@ -287,14 +305,18 @@ SLOWLOG_MAX_LEN = integer(
     high=LONG_MAX,
     alias="commandlog-slow-execution-max-len",
 )
-SLOWLOG_ENTRY_MAX_ARGC = integer("slowlog-entry-max-argc", 32, "Words that an entry keeps.", low=2)
+SLOWLOG_ENTRY_MAX_ARGC = integer("slowlog-entry-max-argc", 32, "Arguments kept in a slow log entry.", low=2)
 SLOWLOG_ENTRY_MAX_STRING_LEN = integer(
-    "slowlog-entry-max-string-len", 128, "Bytes that it keeps of each.", low=1, high=LONG_MAX
+    "slowlog-entry-max-string-len",
+    128,
+    "Bytes kept of each argument in a slow log entry.",
+    low=1,
+    high=LONG_MAX,
 )
 COMMANDLOG_REQUEST_LARGER_THAN = integer(
     "commandlog-request-larger-than",
     MB,
-    "Bytes that make a request large; -1 is none.",
+    "Size in bytes at which a request is logged as large; -1 disables the log.",
     low=-1,
     high=LONG_MAX,
 )
@@ -302,7 +324,11 @@ COMMANDLOG_LARGE_REQUEST_MAX_LEN = integer(
     "commandlog-large-request-max-len", 128, "Large requests COMMANDLOG keeps.", high=LONG_MAX
 )
 COMMANDLOG_REPLY_LARGER_THAN = integer(
-    "commandlog-reply-larger-than", MB, "Bytes that make a reply large; -1 is none.", low=-1, high=LONG_MAX
+    "commandlog-reply-larger-than",
+    MB,
+    "Size in bytes at which a reply is logged as large; -1 disables the log.",
+    low=-1,
+    high=LONG_MAX,
 )
 COMMANDLOG_LARGE_REPLY_MAX_LEN = integer(
     "commandlog-large-reply-max-len", 128, "Large replies COMMANDLOG keeps.", high=LONG_MAX
@@ -310,18 +336,18 @@ COMMANDLOG_LARGE_REPLY_MAX_LEN = integer(
 LATENCY_MONITOR_THRESHOLD = integer(
     "latency-monitor-threshold",
     0,
-    "Milliseconds that LATENCY records; 0 is off.",
+    "Shortest spike that LATENCY records, in milliseconds; 0 is off.",
     high=LONG_MAX,
 )
-LATENCY_TRACKING = yes_no("latency-tracking", True, "Keep a histogram of each command's times.")
+LATENCY_TRACKING = yes_no("latency-tracking", True, "Keep a latency histogram for each command.")
 LATENCY_TRACKING_INFO_PERCENTILES = special(
     "latency-tracking-info-percentiles",
     Percentiles(),
     (50.0, 99.0, 99.9),
-    "Percentiles that INFO latencystats tells.",
+    "Percentiles that INFO latencystats reports.",
 )
 METRICS_PORT = integer(
-    "metrics-port", 0, "HTTP port of metrics for Prometheus; 0 is none.", high=65535, mutable=False
+    "metrics-port", 0, "HTTP port for Prometheus metrics; 0 disables it.", high=65535, mutable=False
 )
 METRICS_BIND = special(
     "metrics-bind", Addresses(), ("127.0.0.1",), "Addresses that metrics are served on.", mutable=False
@@ -329,14 +355,14 @@ METRICS_BIND = special(
 BUSY_REPLY_THRESHOLD = integer(
     "busy-reply-threshold",
     5000,
-    "Milliseconds after which others hear that a script is running.",
+    "Milliseconds a script may run before other clients get a BUSY error.",
     high=LONG_MAX,
     alias="lua-time-limit",
 )
 TRACKING_TABLE_MAX_KEYS = integer(
     "tracking-table-max-keys",
     1000000,
-    "Keys remembered for client caches.",
+    "Maximum keys tracked for client-side caching.",
     high=LONG_MAX,
 )
 
@@ -346,12 +372,12 @@ SAVE = special(
     "save",
     SavePoints(),
     (SavePoint(3600, 1), SavePoint(300, 100), SavePoint(60, 10000)),
-    "When to save by itself.",
+    "When to save a snapshot automatically.",
 )
 DBFILENAME = text(
     "dbfilename",
     "dump.rdb",
-    "Name of the snapshot.",
+    "File name of the snapshot.",
     checks.file_name("dbfilename"),
     protected=True,
 )
@@ -361,21 +387,21 @@ RDB_VERSION_CHECK = choice(
     "rdb-version-check",
     ("strict", "relaxed"),
     "strict",
-    "Whether snapshots and DUMP payloads of a newer version than those that are known are refused, or read as"
-    " far as they hold nothing new.",
+    "How to treat snapshots and DUMP payloads of an unknown, newer version: strict refuses them; relaxed"
+    " reads them as long as they contain nothing unknown.",
 )
 RDB_SKIP_MODULE_VALUES = yes_no(
     "rdb-skip-module-values",
     False,
-    "Load snapshots without the keys that hold values of modules or arrays, instead of refusing"
-    " them; the file is kept beside the next one (Shoal's own).",
+    "Skip keys that hold module values instead of refusing the snapshot;"
+    " the original file is kept under another name (Shoal's own).",
 )
 RDB_FIELD_EXPIRY = choice(
     "rdb-field-expiry",
     ("redis", "redis-7", "valkey"),
     "redis",
-    "Who can read snapshots, bases of the append-only file and DUMP payloads, beside Shoal, if fields of"
-    " hashes expire or streams hold what is new: Redis 8.8, Redis since 7.4, or Valkey since 9.0 (Shoal's"
+    "Which other server can read snapshots, AOF base files and DUMP payloads that contain expiring hash"
+    " fields or newer stream features: Redis 8.8, Redis since 7.4, or Valkey since 9.0 (Shoal's"
     " own).",
 )
 RDB_SAVE_INCREMENTAL_FSYNC = yes_no("rdb-save-incremental-fsync", True, "Sync a snapshot as it is written.")
@@ -384,35 +410,41 @@ APPENDONLY = yes_no("appendonly", False, "Keep an append-only file.", deny_loadi
 APPENDFILENAME = text(
     "appendfilename",
     "appendonly.aof",
-    "Base name of its files.",
+    "Base name of the AOF files.",
     checks.file_name("appendfilename"),
     mutable=False,
 )
 APPENDDIRNAME = text(
     "appenddirname",
     "appendonlydir",
-    "Directory of its files.",
+    "Directory of the AOF files.",
     checks.file_name("appenddirname", "dirname"),
     mutable=False,
 )
-APPENDFSYNC = choice("appendfsync", ("everysec", "always", "no"), "everysec", "When it is synced to disk.")
+APPENDFSYNC = choice(
+    "appendfsync", ("everysec", "always", "no"), "everysec", "When the AOF is synced to disk."
+)
 NO_APPENDFSYNC_ON_REWRITE = yes_no("no-appendfsync-on-rewrite", False, "Do not sync during a rewrite.")
 AUTO_AOF_REWRITE_PERCENTAGE = integer(
     "auto-aof-rewrite-percentage",
     100,
-    "Growth that starts a rewrite; 0 is never.",
+    "AOF growth, in per cent, that starts a rewrite; 0 is never.",
 )
-AUTO_AOF_REWRITE_MIN_SIZE = memory("auto-aof-rewrite-min-size", 64 * MB, "Size that starts a rewrite.")
-AOF_LOAD_TRUNCATED = yes_no("aof-load-truncated", True, "Load a file that was cut off.")
+AUTO_AOF_REWRITE_MIN_SIZE = memory(
+    "auto-aof-rewrite-min-size", 64 * MB, "Minimum AOF size for an automatic rewrite."
+)
+AOF_LOAD_TRUNCATED = yes_no("aof-load-truncated", True, "Load an AOF even if it is truncated.")
 AOF_LOAD_CORRUPT_TAIL_MAX_SIZE = integer(
     "aof-load-corrupt-tail-max-size",
     0,
-    "Bytes at its end that may be damaged.",
+    "Corrupt bytes tolerated at the end of the AOF.",
     high=LONG_MAX,
-    later="damage stops a start, however near the end it is",
+    later="corruption prevents start-up, even near the end of the file",
 )
-AOF_USE_RDB_PREAMBLE = yes_no("aof-use-rdb-preamble", True, "Begin with a snapshot after a rewrite.")
-AOF_TIMESTAMP_ENABLED = yes_no("aof-timestamp-enabled", False, "Write times, for a recovery up to one.")
+AOF_USE_RDB_PREAMBLE = yes_no("aof-use-rdb-preamble", True, "Start a rewritten AOF with a snapshot.")
+AOF_TIMESTAMP_ENABLED = yes_no(
+    "aof-timestamp-enabled", False, "Write timestamps to the AOF, for point-in-time recovery."
+)
 AOF_REWRITE_INCREMENTAL_FSYNC = yes_no(
     "aof-rewrite-incremental-fsync",
     True,
@@ -428,10 +460,10 @@ MASTERUSER = secret("masteruser", "User for the primary.", alias="primaryuser")
 REPLICA_SERVE_STALE_DATA = yes_no(
     "replica-serve-stale-data",
     True,
-    "Answer while the primary is away.",
+    "Keep serving clients while the link to the primary is down.",
     alias="slave-serve-stale-data",
 )
-REPLICA_READ_ONLY = yes_no("replica-read-only", True, "Refuse writes.", alias="slave-read-only")
+REPLICA_READ_ONLY = yes_no("replica-read-only", True, "Refuse writes on a replica.", alias="slave-read-only")
 REPLICA_IGNORE_MAXMEMORY = yes_no(
     "replica-ignore-maxmemory",
     True,
@@ -439,28 +471,33 @@ REPLICA_IGNORE_MAXMEMORY = yes_no(
     alias="slave-ignore-maxmemory",
 )
 REPLICA_PRIORITY = integer(
-    "replica-priority", 100, "Sentinel promotes the lowest; 0 is never.", alias="slave-priority"
+    "replica-priority",
+    100,
+    "Sentinel promotes the replica with the lowest value; 0 is never.",
+    alias="slave-priority",
 )
 REPLICA_ANNOUNCED = yes_no("replica-announced", True, "Show this replica to Sentinel.")
 REPLICA_ANNOUNCE_IP = optional(
-    "replica-announce-ip", "Address told to the primary.", alias="slave-announce-ip"
+    "replica-announce-ip", "Address announced to the primary.", alias="slave-announce-ip"
 )
 REPLICA_ANNOUNCE_PORT = integer(
-    "replica-announce-port", 0, "Port told to the primary.", high=65535, alias="slave-announce-port"
+    "replica-announce-port", 0, "Port announced to the primary.", high=65535, alias="slave-announce-port"
 )
 REPLICA_IGNORE_DISK_WRITE_ERRORS = yes_no(
     "replica-ignore-disk-write-errors",
     False,
-    "Go on replicating when the disk fails.",
+    "Keep replicating when the disk fails.",
 )
 REPLICA_REFUSE_EMPTY_PRIMARY = choice(
     "replica-refuse-empty-primary",
     ("yes", "no", "auto"),
     "auto",
-    "Keep the data when the primary was restarted without its own, and in a cluster take its place, while"
-    " that primary serves nobody; auto is yes in a cluster (Shoal's own).",
+    "Keep the replica's data if its primary restarts empty. In a cluster the replica takes over, and that"
+    " primary serves no clients meanwhile; auto is yes in a cluster (Shoal's own).",
 )
-REPL_TIMEOUT = integer("repl-timeout", 60, "Seconds of silence that end a link.", low=1)
+REPL_TIMEOUT = integer(
+    "repl-timeout", 60, "Seconds of silence after which a replication link is closed.", low=1
+)
 REPL_PING_REPLICA_PERIOD = integer(
     "repl-ping-replica-period",
     10,
@@ -470,53 +507,61 @@ REPL_PING_REPLICA_PERIOD = integer(
 )
 REPL_BACKLOG_SIZE = memory("repl-backlog-size", MB, "Bytes kept for partial synchronisation.", low=1)
 REPL_BACKLOG_TTL = integer(
-    "repl-backlog-ttl", 3600, "Seconds they are kept without replicas; 0 is for ever.", high=LONG_MAX
+    "repl-backlog-ttl", 3600, "Seconds the backlog is kept without replicas; 0 is for ever.", high=LONG_MAX
 )
 REPL_DISKLESS_SYNC = yes_no("repl-diskless-sync", True, "Send snapshots without writing a file.")
 REPL_DISKLESS_SYNC_DELAY = integer("repl-diskless-sync-delay", 5, "Seconds to wait for more replicas.")
 REPL_DISKLESS_SYNC_MAX_REPLICAS = integer(
-    "repl-diskless-sync-max-replicas", 0, "Replicas that end the wait; 0 is none."
+    "repl-diskless-sync-max-replicas",
+    0,
+    "Start the sync early once this many replicas are waiting; 0 is never.",
 )
 REPL_DISKLESS_LOAD = choice(
     "repl-diskless-load",
     ("disabled", "on-empty-db", "swapdb"),
     "disabled",
-    "Load a primary's snapshot as it arrives; swapdb beside the old data.",
+    "Load a primary's snapshot as it arrives; swapdb keeps the old data until it has loaded.",
     deny_loading=True,
 )
 MIN_REPLICAS_TO_WRITE = integer(
-    "min-replicas-to-write", 0, "Replicas without which writes are refused.", alias="min-slaves-to-write"
+    "min-replicas-to-write",
+    0,
+    "Refuse writes with fewer good replicas than this.",
+    alias="min-slaves-to-write",
 )
 MIN_REPLICAS_MAX_LAG = integer(
-    "min-replicas-max-lag", 10, "Seconds of silence of a replica that counts.", alias="min-slaves-max-lag"
+    "min-replicas-max-lag",
+    10,
+    "Seconds a replica may be silent and still count as good.",
+    alias="min-slaves-max-lag",
 )
 MIN_REPLICAS_TO_ACKNOWLEDGE = integer(
     "min-replicas-to-acknowledge", 0, "Replicas that must have a write before it is answered."
 )
 MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT = integer(
-    "min-replicas-acknowledge-timeout", 2000, "Milliseconds until such a write is given up.", low=1
+    "min-replicas-acknowledge-timeout", 2000, "Milliseconds until an unacknowledged write times out.", low=1
 )
 MIN_REPLICAS_POLICY = choice(
     "min-replicas-policy",
     ("refuse", "degrade"),
     "refuse",
-    "What happens to writes while too few replicas acknowledge them; degrade answers them all the same.",
+    "What happens to writes while too few replicas acknowledge them; degrade answers them anyway.",
 )
 PROPAGATION_ERROR_BEHAVIOR = choice(
     "propagation-error-behavior",
     ("ignore", "panic", "panic-on-replicas"),
     "ignore",
-    "When a command of the primary or of the append-only file fails: ignore has a replica copy all data anew;"
-    " panic ends the process, panic-on-replicas only that of a replica.",
+    "What happens when a command from the primary or the AOF fails: with ignore a replica does a full sync;"
+    " with panic the process exits; with panic-on-replicas only a replica exits.",
 )
 
 # --- Cluster ------------------------------------------------------------------------------------------------
 
-CLUSTER_ENABLED = yes_no("cluster-enabled", False, "Be a node of a cluster.", mutable=False)
+CLUSTER_ENABLED = yes_no("cluster-enabled", False, "Run as a cluster node.", mutable=False)
 CLUSTER_DATABASES = integer(
     "cluster-databases",
     1,
-    "Numbered databases of a cluster: as many on each of its nodes.",
+    "Number of databases in a cluster; must be the same on every node.",
     low=1,
     mutable=False,
 )
@@ -528,24 +573,27 @@ CLUSTER_CONFIG_FILE = text(
     mutable=False,
 )
 CLUSTER_NODE_TIMEOUT = integer(
-    "cluster-node-timeout", 15000, "Milliseconds of silence of a failing node.", high=LONG_MAX
+    "cluster-node-timeout",
+    15000,
+    "Milliseconds of silence after which a node is considered failing.",
+    high=LONG_MAX,
 )
 CLUSTER_PORT = integer("cluster-port", 0, "Port of the bus; 0 is port + 10000.", high=65535, mutable=False)
 CLUSTER_REQUIRE_FULL_COVERAGE = yes_no(
-    "cluster-require-full-coverage", True, "Serve only when all slots are."
+    "cluster-require-full-coverage", True, "Refuse commands unless all slots are served."
 )
 CLUSTER_ALLOW_READS_WHEN_DOWN = yes_no(
-    "cluster-allow-reads-when-down", False, "Read when the cluster is down."
+    "cluster-allow-reads-when-down", False, "Allow reads while the cluster is down."
 )
 CLUSTER_ALLOW_PUBSUBSHARD_WHEN_DOWN = yes_no(
     "cluster-allow-pubsubshard-when-down",
     True,
-    "Publish to shards when the cluster is down.",
+    "Allow sharded pub/sub while the cluster is down.",
 )
 CLUSTER_REPLICA_VALIDITY_FACTOR = integer(
     "cluster-replica-validity-factor",
     10,
-    "Node time-outs a replica may lag and still stand for election; 0 is any.",
+    "How many node time-outs a replica may lag and still stand for election; 0: no limit.",
     alias="cluster-slave-validity-factor",
 )
 CLUSTER_MANUAL_FAILOVER_TIMEOUT = integer(
@@ -555,51 +603,53 @@ CLUSTER_REPLICA_NO_FAILOVER = yes_no(
     "cluster-replica-no-failover", False, "Never stand for election.", alias="cluster-slave-no-failover"
 )
 CLUSTER_MIGRATION_BARRIER = integer(
-    "cluster-migration-barrier", 1, "Replicas a primary keeps when others have none."
+    "cluster-migration-barrier", 1, "Replicas a primary must keep when one moves to a primary that has none."
 )
 CLUSTER_ALLOW_REPLICA_MIGRATION = yes_no(
-    "cluster-allow-replica-migration", True, "Replicas move to primaries without one."
+    "cluster-allow-replica-migration", True, "Let replicas move to primaries that have none."
 )
 CLUSTER_LINK_SENDBUF_LIMIT = memory(
     "cluster-link-sendbuf-limit", 0, "Bytes queued on a bus link; 0: no limit.", high=ULONG_MAX
 )
-CLUSTER_ANNOUNCE_IP = optional("cluster-announce-ip", "Address told to the cluster.")
+CLUSTER_ANNOUNCE_IP = optional("cluster-announce-ip", "Address announced to the cluster.")
 CLUSTER_ANNOUNCE_CLIENT_IPV4 = optional(
-    "cluster-announce-client-ipv4", "IPv4 address told to clients.", checks.ipv4
+    "cluster-announce-client-ipv4", "IPv4 address announced to clients.", checks.ipv4
 )
 CLUSTER_ANNOUNCE_CLIENT_IPV6 = optional(
-    "cluster-announce-client-ipv6", "IPv6 address told to clients.", checks.ipv6
+    "cluster-announce-client-ipv6", "IPv6 address announced to clients.", checks.ipv6
 )
 CLUSTER_ANNOUNCE_CLIENT_PORT = integer(
-    "cluster-announce-client-port", 0, "Port told to clients alone.", high=65535
+    "cluster-announce-client-port", 0, "Port announced to clients only.", high=65535
 )
 CLUSTER_ANNOUNCE_CLIENT_TLS_PORT = integer(
-    "cluster-announce-client-tls-port", 0, "TLS port told to clients alone.", high=65535
+    "cluster-announce-client-tls-port", 0, "TLS port announced to clients only.", high=65535
 )
-CLUSTER_ANNOUNCE_PORT = integer("cluster-announce-port", 0, "Client port told to the cluster.", high=65535)
+CLUSTER_ANNOUNCE_PORT = integer(
+    "cluster-announce-port", 0, "Client port announced to the cluster.", high=65535
+)
 CLUSTER_ANNOUNCE_BUS_PORT = integer(
-    "cluster-announce-bus-port", 0, "Bus port told to the cluster.", high=65535
+    "cluster-announce-bus-port", 0, "Bus port announced to the cluster.", high=65535
 )
 CLUSTER_ANNOUNCE_TLS_PORT = integer(
-    "cluster-announce-tls-port", 0, "TLS port told to the cluster.", high=65535
+    "cluster-announce-tls-port", 0, "TLS port announced to the cluster.", high=65535
 )
 CLUSTER_ANNOUNCE_HOSTNAME = optional(
-    "cluster-announce-hostname", "Host name told to the cluster.", checks.hostname
+    "cluster-announce-hostname", "Host name announced to the cluster.", checks.hostname
 )
 CLUSTER_ANNOUNCE_HUMAN_NODENAME = optional(
-    "cluster-announce-human-nodename", "Name for people, in logs.", checks.node_name
+    "cluster-announce-human-nodename", "Human-readable node name for logs.", checks.node_name
 )
 CLUSTER_PREFERRED_ENDPOINT_TYPE = choice(
     "cluster-preferred-endpoint-type",
     ("ip", "hostname", "unknown-endpoint"),
     "ip",
-    "What MOVED and CLUSTER SLOTS name nodes by.",
+    "The kind of node address that MOVED and CLUSTER SLOTS return.",
 )
 CLUSTER_INSIDE_NETWORKS = special(
     "cluster-inside-networks",
     Networks(),
     (),
-    "Networks whose clients are told IP addresses, whatever the preferred endpoint type (Shoal's own).",
+    "Networks whose clients are given IP addresses, whatever the preferred endpoint type (Shoal's own).",
 )
 CLUSTER_LAST_BACKUP = special(
     "cluster-last-backup",
@@ -610,7 +660,7 @@ CLUSTER_LAST_BACKUP = special(
     volatile=True,
 )
 CLUSTER_BLACKLIST_TTL = integer(
-    "cluster-blacklist-ttl", 60, "Seconds a forgotten node is not met again.", high=LONG_MAX
+    "cluster-blacklist-ttl", 60, "Seconds for which a forgotten node is ignored.", high=LONG_MAX
 )
 CLUSTER_SLOT_STATS_ENABLED = yes_no(
     "cluster-slot-stats-enabled",
@@ -620,91 +670,91 @@ CLUSTER_SLOT_STATS_ENABLED = yes_no(
 CLUSTER_SLOT_MIGRATION_LOG_MAX_LEN = integer(
     "cluster-slot-migration-log-max-len",
     1000,
-    "Slot migrations that are over and still told of.",
+    "Finished slot migrations that are still listed.",
     high=LONG_MAX,
 )
 CLUSTER_SLOT_MIGRATION_HANDOFF_MAX_LAG_BYTES = memory(
     "cluster-slot-migration-handoff-max-lag-bytes",
     1 << 20,
-    "Bytes that a target which fetches slots may have yet to apply when their writers are paused.",
+    "Bytes that the target of a slot import may still have to apply when writes are paused.",
     high=LONG_MAX,
 )
 CLUSTER_SLOT_MIGRATION_SYNC_BUFFER_DRAIN_TIMEOUT = integer(
     "cluster-slot-migration-sync-buffer-drain-timeout",
     60_000,
-    "Milliseconds that such a target has to catch up; twice the time of its snapshot, if that is more.",
+    "Milliseconds the target of a slot import has to catch up; at least twice the time its snapshot took.",
     high=LONG_MAX,
     hidden=True,
 )
 REPLICA_FULL_SYNC_BUFFER_LIMIT = memory(
     "replica-full-sync-buffer-limit",
     0,
-    "Bytes of changes kept while the snapshot of fetched slots loads; 0: the output limit of replicas.",
+    "Bytes of changes buffered while a slot import loads its snapshot; 0: the replica output buffer limit.",
     high=LONG_MAX,
 )
 SLOT_MIGRATION_MAX_FAILOVER_REPL_BYTES = integer(
     "slot-migration-max-failover-repl-bytes",
     0,
-    "Bytes of a slot migration that may be unsent when its writers are paused; -1 is any number.",
+    "Bytes of a slot migration that may be unsent when writes are paused; -1: no limit.",
     low=-1,
     high=LONG_MAX,
 )
 SLOT_MIGRATION_MAX_PAUSE = integer(
     "slot-migration-max-pause",
     100,
-    "Milliseconds a slot migration may hold writers back to hand over, before it lets them go on and tries"
+    "Milliseconds a slot migration may pause writes for the handover, before it resumes them and tries"
     " again (Shoal's own).",
     low=1,
 )
-CLUSTER_PING_INTERVAL = integer("cluster-ping-interval", 0, "Pace of PINGs.", high=LONG_MAX, hidden=True)
+CLUSTER_PING_INTERVAL = integer(
+    "cluster-ping-interval", 0, "Interval between bus PINGs.", high=LONG_MAX, hidden=True
+)
 
 # --- TLS ----------------------------------------------------------------------------------------------------
 
-TLS_PORT = integer("tls-port", 0, "TLS port for clients; 0 is none.", high=65535)
+TLS_PORT = integer("tls-port", 0, "TLS port for clients; 0 disables it.", high=65535)
 TLS_CLUSTER = yes_no(
-    "tls-cluster", False, "The bus and MIGRATE speak TLS, and the cluster is told TLS ports first."
+    "tls-cluster", False, "Use TLS for the bus and MIGRATE, and announce the TLS port as the main port."
 )
-TLS_REPLICATION = yes_no(
-    "tls-replication", False, "Connections to the primary, and atomic slot migration, are over TLS."
-)
+TLS_REPLICATION = yes_no("tls-replication", False, "Use TLS for replication and atomic slot migration.")
 TLS_AUTH_CLIENTS = choice(
-    "tls-auth-clients", ("no", "yes", "optional"), "yes", "Whether clients must show a certificate."
+    "tls-auth-clients", ("no", "yes", "optional"), "yes", "Whether clients must present a certificate."
 )
 TLS_AUTH_CLIENTS_USER = choice(
     "tls-auth-clients-user",
     ("CN", "URI", "off"),
     "off",
-    "What of a client's certificate names the user that it is logged in as.",
+    "The field of a client's certificate that names the user to log in as.",
 )
 TLS_AUTO_RELOAD_INTERVAL = integer(
-    "tls-auto-reload-interval", 0, "Seconds between looks for new certificates; 0 is never."
+    "tls-auto-reload-interval", 0, "Seconds between checks for new certificates; 0 is never."
 )
-TLS_CERT_FILE = optional("tls-cert-file", "Certificate, with the chain behind it (PEM).", volatile=True)
-TLS_KEY_FILE = optional("tls-key-file", "Its private key (PEM).", volatile=True)
-TLS_KEY_FILE_PASS = optional("tls-key-file-pass", "Pass phrase of the key.", sensitive=True)
+TLS_CERT_FILE = optional("tls-cert-file", "Certificate, followed by its chain (PEM).", volatile=True)
+TLS_KEY_FILE = optional("tls-key-file", "Private key for tls-cert-file (PEM).", volatile=True)
+TLS_KEY_FILE_PASS = optional("tls-key-file-pass", "Passphrase of tls-key-file.", sensitive=True)
 TLS_CLIENT_CERT_FILE = optional(
     "tls-client-cert-file", "Certificate for outgoing connections, instead of tls-cert-file.", volatile=True
 )
-TLS_CLIENT_KEY_FILE = optional("tls-client-key-file", "Its private key.", volatile=True)
-TLS_CLIENT_KEY_FILE_PASS = optional("tls-client-key-file-pass", "Pass phrase of that key.", sensitive=True)
-TLS_DH_PARAMS_FILE = optional("tls-dh-params-file", "Diffie-Hellman parameters (PEM).", volatile=True)
-TLS_CA_CERT_FILE = optional(
-    "tls-ca-cert-file", "Authorities that peers' certificates are from.", volatile=True
+TLS_CLIENT_KEY_FILE = optional("tls-client-key-file", "Private key for tls-client-cert-file.", volatile=True)
+TLS_CLIENT_KEY_FILE_PASS = optional(
+    "tls-client-key-file-pass", "Passphrase of tls-client-key-file.", sensitive=True
 )
-TLS_CA_CERT_DIR = optional("tls-ca-cert-dir", "Directory of such, by hash.", volatile=True)
-TLS_PROTOCOLS = optional("tls-protocols", "Versions, as in TLSv1.2 TLSv1.3, the default.")
+TLS_DH_PARAMS_FILE = optional("tls-dh-params-file", "Diffie-Hellman parameters (PEM).", volatile=True)
+TLS_CA_CERT_FILE = optional("tls-ca-cert-file", "CA certificates for verifying peers.", volatile=True)
+TLS_CA_CERT_DIR = optional("tls-ca-cert-dir", "Directory of CA certificates, named by hash.", volatile=True)
+TLS_PROTOCOLS = optional("tls-protocols", "Allowed TLS versions; the default is TLSv1.2 TLSv1.3.")
 TLS_CIPHERS = optional("tls-ciphers", "Ciphers up to TLS 1.2, in OpenSSL's notation.")
 TLS_CIPHERSUITES = optional("tls-ciphersuites", "Ciphers of TLS 1.3.", later=_NOT_IN_PYTHON)
 TLS_PREFER_SERVER_CIPHERS = yes_no(
-    "tls-prefer-server-ciphers", False, "The server's order of ciphers counts, not the client's."
+    "tls-prefer-server-ciphers", False, "Prefer the server's cipher order to the client's."
 )
 TLS_SESSION_CACHING = yes_no(
     "tls-session-caching",
     True,
-    "Clients may take up earlier sessions, which saves half of a handshake; with no, TLS 1.2's by id alone.",
+    "Let clients resume sessions, saving half a handshake; with no, only TLS 1.2 resumes, by session ID.",
 )
 TLS_SESSION_CACHE_SIZE = integer(
-    "tls-session-cache-size", 20480, "Sessions kept; 0 is any number.", later=_NOT_IN_PYTHON
+    "tls-session-cache-size", 20480, "Sessions cached; 0: no limit.", later=_NOT_IN_PYTHON
 )
 TLS_SESSION_CACHE_TIMEOUT = integer(
     "tls-session-cache-timeout", 300, "Seconds a session is kept.", later=_NOT_IN_PYTHON

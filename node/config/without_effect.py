@@ -18,13 +18,13 @@ from node.config.special import OomScores
 
 MB = 1 << 20
 
-_ALLOCATOR = "memory is Python's to allocate"
+_ALLOCATOR = "Python manages memory allocation"
 _CRASHES = "a failing node logs a Python traceback"
-_ALWAYS_LATER = "what a replica gives up is always freed little by little"
+_ALWAYS_LATER = "a replica always frees its old data incrementally"
 _NO_MPTCP = "connections are plain TCP"
-_NO_RDMA = "there is no RDMA"
+_NO_RDMA = "RDMA is not supported"
 _ONE_SANDBOX = "scripts always have getfenv and setfenv, within their sandbox, and never newproxy"
-_COPIED = "a reply is a copy"
+_COPIED = "replies are always copied"
 _SERVICE_MANAGER = "left to the service manager (systemd, container)"
 _TESTING = "a testing aid of redis-server"
 
@@ -34,7 +34,7 @@ SOCKET_MARK_ID = integer(
     "socket-mark-id", 0, "Mark on sockets.", high=UINT_MAX, mutable=False, ignored="sockets are not marked"
 )
 HIDE_USER_DATA_FROM_LOG = yes_no(
-    "hide-user-data-from-log", True, "Keep users' data out of the log.", ignored="it is never logged"
+    "hide-user-data-from-log", True, "Keep users' data out of the log.", ignored="user data is never logged"
 )
 SET_PROC_TITLE = yes_no(
     "set-proc-title", True, "Show the address in ps.", mutable=False, ignored="ps shows the command line"
@@ -42,7 +42,7 @@ SET_PROC_TITLE = yes_no(
 PROC_TITLE_TEMPLATE = text(
     "proc-title-template",
     "{title} {listen-addr} {server-mode}",
-    "Form of the process title.",
+    "Format of the process title.",
     ignored="ps shows the command line",
 )
 CRASH_LOG_ENABLED = yes_no("crash-log-enabled", True, "Report crashes.", ignored=_CRASHES)
@@ -53,7 +53,10 @@ USE_EXIT_ON_PANIC = yes_no(
     "use-exit-on-panic", False, "Exit rather than abort.", hidden=True, ignored=_CRASHES
 )
 IGNORE_WARNINGS = text(
-    "ignore-warnings", "", "Warnings not to stop at.", ignored="no warning about the system stops a start"
+    "ignore-warnings",
+    "",
+    "Warnings that should not prevent start-up.",
+    ignored="system warnings never prevent start-up",
 )
 DISABLE_THP = yes_no(
     "disable-thp", True, "Turn off huge pages.", mutable=False, ignored="left to the operating system"
@@ -93,22 +96,30 @@ DYNAMIC_HZ = yes_no(
     "dynamic-hz", True, "More rounds with more clients.", ignored="clients are not polled by background work"
 )
 IO_THREADS_DO_READS = yes_no(
-    "io-threads-do-reads", False, "Read in threads.", mutable=False, ignored="threads always receive, too"
+    "io-threads-do-reads",
+    False,
+    "Read in threads.",
+    mutable=False,
+    ignored="I/O threads always read as well as write",
 )
 PREFETCH_BATCH_MAX_SIZE = integer(
-    "prefetch-batch-max-size", 16, "Keys prefetched together.", high=128, ignored="always 16"
+    "prefetch-batch-max-size",
+    16,
+    "Keys prefetched together.",
+    high=128,
+    ignored="the batch size is always 16",
 )
 EXTENDED_REDIS_COMPATIBILITY = yes_no(
     "extended-redis-compatibility",
     False,
     "Answer as Redis would.",
-    ignored="HELLO and INFO always say which Redis this is like",
+    ignored="HELLO and INFO always report a compatible Redis version",
 )
 LOCALE_COLLATE = text(
     "locale-collate",
     "",
     "Locale for SORT ALPHA; empty is the environment's.",
-    ignored="SORT ALPHA compares bytes, as in the locale C",
+    ignored="SORT ALPHA compares bytes, as in the C locale",
 )
 LIST_COMPRESS_DEPTH = integer(
     "list-compress-depth",
@@ -121,24 +132,34 @@ SANITIZE_DUMP_PAYLOAD = choice(
     ("no", "yes", "clients"),
     "no",
     "Check values that are loaded.",
-    ignored="they are always checked in full",
+    ignored="loaded values are always checked in full",
 )
 ACTIVEREHASHING = yes_no("activerehashing", True, "Rehash in the background.", ignored=_ALLOCATOR)
 ACTIVEDEFRAG = yes_no("activedefrag", False, "Defragment memory.", ignored=_ALLOCATOR)
 ACTIVE_DEFRAG_CYCLE_MIN = integer(
-    "active-defrag-cycle-min", 1, "Least CPU for it, per cent.", low=1, high=99, ignored=_ALLOCATOR
+    "active-defrag-cycle-min",
+    1,
+    "Minimum CPU for defragmentation, per cent.",
+    low=1,
+    high=99,
+    ignored=_ALLOCATOR,
 )
 ACTIVE_DEFRAG_CYCLE_MAX = integer(
-    "active-defrag-cycle-max", 25, "Most CPU for it, per cent.", low=1, high=99, ignored=_ALLOCATOR
+    "active-defrag-cycle-max",
+    25,
+    "Maximum CPU for defragmentation, per cent.",
+    low=1,
+    high=99,
+    ignored=_ALLOCATOR,
 )
 ACTIVE_DEFRAG_THRESHOLD_LOWER = integer(
-    "active-defrag-threshold-lower", 10, "Fragmentation to begin at.", high=1000, ignored=_ALLOCATOR
+    "active-defrag-threshold-lower", 10, "Fragmentation at which to start.", high=1000, ignored=_ALLOCATOR
 )
 ACTIVE_DEFRAG_THRESHOLD_UPPER = integer(
-    "active-defrag-threshold-upper", 100, "Fragmentation for most CPU.", high=1000, ignored=_ALLOCATOR
+    "active-defrag-threshold-upper", 100, "Fragmentation for maximum effort.", high=1000, ignored=_ALLOCATOR
 )
 ACTIVE_DEFRAG_IGNORE_BYTES = memory(
-    "active-defrag-ignore-bytes", 100 * MB, "Waste to begin at.", low=1, ignored=_ALLOCATOR
+    "active-defrag-ignore-bytes", 100 * MB, "Wasted bytes at which to start.", low=1, ignored=_ALLOCATOR
 )
 ACTIVE_DEFRAG_MAX_SCAN_FIELDS = integer(
     "active-defrag-max-scan-fields", 1000, "Items moved at once.", low=1, high=LONG_MAX, ignored=_ALLOCATOR
@@ -147,8 +168,8 @@ JEMALLOC_BG_THREAD = yes_no("jemalloc-bg-thread", True, "Let jemalloc purge.", i
 RDB_DEL_SYNC_FILES = yes_no(
     "rdb-del-sync-files",
     False,
-    "Delete snapshots that served a synchronisation.",
-    ignored="a synchronisation leaves no file",
+    "Delete snapshots written for a full sync.",
+    ignored="a full sync leaves no file",
 )
 RDB_KEY_SAVE_DELAY = integer(
     "rdb-key-save-delay", 0, "Slow saves down.", low=-INT_MAX - 1, hidden=True, ignored=_TESTING
@@ -159,26 +180,32 @@ KEY_LOAD_DELAY = integer(
 LOADING_PROCESS_EVENTS_INTERVAL_BYTES = integer(
     "loading-process-events-interval-bytes",
     2 * MB,
-    "Bytes loaded between looks at clients.",
+    "Bytes loaded between checks for client requests.",
     low=1024,
     hidden=True,
     ignored=_TESTING,
 )
-WATCHDOG_PERIOD = integer("watchdog-period", 0, "Report slow turns.", hidden=True, ignored=_TESTING)
+WATCHDOG_PERIOD = integer(
+    "watchdog-period", 0, "Report slow event loop iterations.", hidden=True, ignored=_TESTING
+)
 REPLICA_LAZY_FLUSH = yes_no(
-    "replica-lazy-flush", True, "Free later.", alias="slave-lazy-flush", ignored=_ALWAYS_LATER
+    "replica-lazy-flush",
+    True,
+    "Free a replica's old data in the background.",
+    alias="slave-lazy-flush",
+    ignored=_ALWAYS_LATER,
 )
 REPL_DISABLE_TCP_NODELAY = yes_no(
     "repl-disable-tcp-nodelay",
     False,
     "Fewer packets, more delay.",
-    ignored="all that a turn changed leaves in one piece",
+    ignored="the changes of each event loop iteration are sent together",
 )
 DUAL_CHANNEL_REPLICATION_ENABLED = yes_no(
     "dual-channel-replication-enabled",
     False,
     "Snapshot and stream on two connections.",
-    ignored="one connection carries both",
+    ignored="one connection carries both the snapshot and the stream",
 )
 
 # --- Redis 8.8 ----------------------------------------------------------------------------------------------
@@ -186,24 +213,24 @@ DUAL_CHANNEL_REPLICATION_ENABLED = yes_no(
 CLUSTER_COMPATIBILITY_SAMPLE_RATIO = integer(
     "cluster-compatibility-sample-ratio",
     0,
-    "Commands looked at, per cent, for whether a cluster would allow them.",
+    "Percentage of commands checked for cluster compatibility.",
     high=100,
-    ignored="INFO does not count what a cluster would refuse",
+    ignored="INFO does not count commands that a cluster would refuse",
 )
 CLUSTER_SLOT_MIGRATION_WRITE_PAUSE_TIMEOUT = integer(
     "cluster-slot-migration-write-pause-timeout",
     10_000,
-    "Milliseconds that writers are paused at most.",
+    "Longest write pause, in milliseconds.",
     high=LONG_MAX,
-    ignored="slot-migration-max-pause says it",
+    ignored="use slot-migration-max-pause instead",
 )
 CLUSTER_SLOT_MIGRATION_MAX_ARCHIVED_TASKS = integer(
     "cluster-slot-migration-max-archived-tasks",
     32,
-    "Migrations that are over and still told of.",
+    "Finished migrations that are still listed.",
     low=1,
     hidden=True,
-    ignored="cluster-slot-migration-log-max-len says it",
+    ignored="use cluster-slot-migration-log-max-len instead",
 )
 LAZYEXPIRE_NESTED_ARBITRARY_KEYS = yes_no(
     "lazyexpire-nested-arbitrary-keys",
@@ -227,10 +254,10 @@ REPL_RDB_CHANNEL = yes_no(
     ignored="a replica has one connection",
 )
 KEY_MEMORY_HISTOGRAMS = yes_no(
-    "key-memory-histograms", False, "Count keys by size.", ignored="INFO keysizes counts them by length"
+    "key-memory-histograms", False, "Count keys by size.", ignored="INFO keysizes counts keys by length"
 )
 LOOKAHEAD = integer(
-    "lookahead", 16, "Commands read ahead.", low=1, ignored="all that a client has sent is read"
+    "lookahead", 16, "Commands read ahead.", low=1, ignored="all of a client's pending input is read"
 )
 VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
     "vset-force-single-threaded-execution",
@@ -242,28 +269,30 @@ VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
 # --- Valkey 9.1 ---------------------------------------------------------------------------------------------
 
 ACTIVE_DEFRAG_CYCLE_US = integer(
-    "active-defrag-cycle-us", 500, "Microseconds at a time.", high=100_000, ignored=_ALLOCATOR
+    "active-defrag-cycle-us", 500, "Microseconds per defragmentation cycle.", high=100_000, ignored=_ALLOCATOR
 )
 CLUSTER_CONFIG_SAVE_BEHAVIOR = choice(
     "cluster-config-save-behavior",
     ("sync", "best-effort"),
     "sync",
-    "Whether the file of the cluster is on disk before what it says holds.",
-    ignored="votes and epochs always are, and a node that cannot write them ends",
+    "Whether nodes.conf is synced to disk before a change takes effect.",
+    ignored="votes and epochs are always synced first, and a node exits if it cannot write them",
 )
 CLUSTER_MESSAGE_GOSSIP_PERC = integer(
     "cluster-message-gossip-perc",
     10,
-    "Nodes that a heartbeat tells of, per cent.",
+    "Percentage of nodes in a heartbeat's gossip section.",
     low=1,
     high=100,
     hidden=True,
-    ignored="it is a tenth",
+    ignored="it is always 10 per cent",
 )
 DEBUG_CONTEXT = optional("debug-context", "Text for a crash report.", hidden=True, ignored=_CRASHES)
-ENABLE_DEBUG_ASSERT = yes_no("enable-debug-assert", False, "Check more.", hidden=True, ignored=_TESTING)
+ENABLE_DEBUG_ASSERT = yes_no(
+    "enable-debug-assert", False, "Run extra assertions.", hidden=True, ignored=_TESTING
+)
 IO_THREADS_ALWAYS_ACTIVE = yes_no(
-    "io-threads-always-active", False, "Use them without load.", hidden=True, ignored=_TESTING
+    "io-threads-always-active", False, "Use I/O threads even without load.", hidden=True, ignored=_TESTING
 )
 LUA_ENABLE_INSECURE_API = yes_no(
     "lua-enable-insecure-api",
@@ -275,21 +304,21 @@ LUA_ENABLE_INSECURE_API = yes_no(
 MIN_IO_THREADS_AVOID_COPY_REPLY = integer(
     "min-io-threads-avoid-copy-reply",
     7,
-    "Threads from which replies are not copied.",
+    "Minimum I/O threads for replies without copying.",
     hidden=True,
     ignored=_COPIED,
 )
 MIN_STRING_SIZE_AVOID_COPY_REPLY = integer(
     "min-string-size-avoid-copy-reply",
     16384,
-    "Bytes from which a string is not copied.",
+    "Minimum string size for replies without copying.",
     hidden=True,
     ignored=_COPIED,
 )
 MIN_STRING_SIZE_AVOID_COPY_REPLY_THREADED = integer(
     "min-string-size-avoid-copy-reply-threaded",
     65536,
-    "The same with I/O threads.",
+    "Minimum string size for replies without copying, with I/O threads.",
     hidden=True,
     ignored=_COPIED,
 )
@@ -306,12 +335,10 @@ RDMA_RX_SIZE = memory("rdma-rx-size", MB, "Receive buffer.", low=64 << 10, mutab
 HASH_SEED = text(
     "hash-seed",
     "",
-    "Text by which all nodes give keys the same order in SCAN.",
-    only(
-        "", "each node has an order of its own for SCAN here: leave it empty, and SCAN each node to its end"
-    ),
+    "Seed that gives keys the same SCAN order on all nodes.",
+    only("", "each node has its own SCAN order here: leave it empty, and finish each SCAN on the same node"),
     mutable=False,
-    ignored="each node has an order of its own",
+    ignored="each node has its own SCAN order",
 )
 TABLE: tuple[Directive[Any], ...] = tuple(
     value for value in globals().values() if isinstance(value, Directive)

@@ -520,7 +520,7 @@ STORE_NOTES = "For the optional STORE keyword. It is marked 'unknown' because th
 READ_KEYS = [key_at(1, RO | ACCESS), unknown_keys(RO | ACCESS, PATTERN_NOTES)]
 OF_SORT = {
     "arity": -2, "group": "generic", "categories": ["set", "sortedset", "list", "dangerous"],
-    "complexity": "O(N log N), N: elements; O(N) if they are left in their order",
+    "complexity": "O(N log N), N: elements; O(N) if sorting is skipped",
 }
 
 compiled(

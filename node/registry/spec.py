@@ -268,7 +268,7 @@ def container(
     arity: int = -2,
     flags: int = 0,
     categories: Sequence[str] = (),
-    complexity: str = "That of the subcommand",
+    complexity: str = "Depends on the subcommand",
     among: list[CommandSpec] = DECLARED,
 ) -> None:
     """Declares a command that only holds subcommands."""

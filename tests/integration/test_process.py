@@ -133,7 +133,7 @@ class TestStart:
 
     def test_directives_that_are_not_served_yet_are_named(self, shoal_node):
         node = shoal_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384", "--appendonly", "yes")
-        told = re.findall(r"Directive (\S+) is accepted but not served yet: (.*)", node.logged())
+        told = re.findall(r"Directive (\S+) is accepted but not supported yet: (.*)", node.logged())
         assert told == [("tls-ciphersuites", "Python's ssl module leaves it to OpenSSL")]
 
     def test_a_unix_socket(self, shoal_node, tmp_path):

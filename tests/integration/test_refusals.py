@@ -56,7 +56,7 @@ def test_an_address_of_another_machine(start_node):
             ["--cluster-enabled", "yes", "--cluster-config-file", "/nonexistent/n"],
             "/nonexistent/n: No such",
         ),
-        (["--cluster-enabled", "yes", "--port", "60000"], "the bus needs a port 10000 above this one"),
+        (["--cluster-enabled", "yes", "--port", "60000"], "the cluster bus uses this port + 10000"),
         (["--unixsocket", "/nonexistent/s"], "Could not create the unix socket /nonexistent/s: No such"),
         (["--unixsocket", "s" * 200], "AF_UNIX path too long"),
         (["--unixsocket", "s", "--unixsocketgroup", "nobodies"], "there is no group 'nobodies'"),

@@ -141,7 +141,7 @@ def role(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
     categories=("dangerous",), complexity="O(1)", needs=Info,
 )  # fmt: skip
 def info(info: Info, call: Call, argv: list[bytes]) -> bytes:
-    """Returns what there is to know about the sentinel, in sections."""
+    """Returns the sentinel's state and statistics, in sections."""
     return call.reply.verbatim(info.text(argv[1:]))
 
 

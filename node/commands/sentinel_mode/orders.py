@@ -55,7 +55,7 @@ def monitor(sentinels: Sentinels, clients: Clients, call: Call, argv: list[bytes
     if not 0 < port < 1 << 16:
         raise CommandError(b"ERR Invalid port number.")
     if not is_master_name(name):
-        raise CommandError(b"ERR A master's name has no commas, spaces or control characters")
+        raise CommandError(b"ERR A master's name must not contain commas, spaces or control characters")
     address = sentinels.names.find(host, port)
     if address is None:
         return _wait_for_name(sentinels, clients, call, host)
@@ -281,35 +281,35 @@ def help_(_sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
 
 _HELP = (
     "CKQUORUM <master-name>",
-    "    Tell whether enough sentinels are up to call this master down and to replace it.",
+    "    Check whether enough sentinels are up to declare this master down and to replace it.",
     "CONFIG GET <pattern>",
-    "    Return the settings of this sentinel whose name matches.",
+    "    Return this sentinel's settings whose names match the pattern.",
     "CONFIG SET <setting> <value> [<setting> <value> ...]",
     "    Change settings of this sentinel, or its certificate files (tls-cert-file, ...).",
     "DEBUG [<period> <milliseconds> ...]",
     "    Return or change periods and time-outs.",
     "FAILOVER <master-name>",
-    "    Replace a master that is well by one of its replicas.",
+    "    Force a fail-over to one of the replicas, even if the master is healthy.",
     "FLUSHCONFIG",
-    "    Write the configuration file anew.",
+    "    Write the configuration file again.",
     "GET-MASTER-ADDR-BY-NAME <master-name>",
     "    Return the address of this master.",
     "INFO-CACHE <master-name> [<master-name> ...]",
     "    Return the last INFO of these masters and of their replicas.",
     "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-    "    Asked by other sentinels: whether a master is down from here, and for a vote.",
+    "    Used by other sentinels to ask whether this sentinel sees a master as down, and for its vote.",
     "MASTER <master-name>",
     "    Return the state of this master.",
     "MASTERS",
     "    Return the state of all masters.",
     "MONITOR <name> <ip> <port> <quorum>",
-    "    Start to watch a master.",
+    "    Start monitoring a master.",
     "MYID",
     "    Return the id of this sentinel.",
     "PENDING-SCRIPTS",
-    "    Return the scripts that run or wait.",
+    "    List the running and queued scripts.",
     "REMOVE <master-name>",
-    "    Stop to watch a master.",
+    "    Stop monitoring a master.",
     "REPLICAS <master-name>",
     "    Return the state of the replicas of this master.",
     "RESET <pattern>",
@@ -319,5 +319,5 @@ _HELP = (
     "SET <master-name> <option> <value> [<option> <value> ...]",
     "    Change the configuration of this master.",
     "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
-    "    Crash in the midst of the next fail-over that this sentinel leads.",
+    "    Crash during the next fail-over that this sentinel leads.",
 )

@@ -268,7 +268,7 @@ cdef bint _push_result(State* state) noexcept:
     if host.is_ending:
         _ask(state, host)
     if not host.may_call:
-        reply = b"ERR Commands cannot be called while a library is loaded"
+        reply = b"ERR Commands cannot be called while a library is being loaded"
     elif lua.gettop(state):
         reply = b"ERR Lua redis lib command arguments must be strings or integers"
         answer = _serve(state, host, &reply)

@@ -76,7 +76,7 @@ cdef const char* push_reply(State* state, Host* host, const char* reply) noexcep
         lua.pushlstring(state, text, number)
         text += number + 2
     else:
-        need_stack(state, 8, b"a deep reply")
+        need_stack(state, 8, b"a deeply nested reply")
         lua.createtable(state, <int> number, 0)
         for item in range(<int> number):
             text = push_reply(state, host, text)
@@ -114,7 +114,7 @@ cdef const char* _push_other(State* state, Host* host, const char* reply) noexce
 cdef const char* _push_counted(State* state, Host* host, char kind, int64_t count, const char* text) noexcept nogil:
     """`push_reply` for a verbatim string, set, map or attributes, whose content starts at `text`."""
     cdef int64_t _
-    need_stack(state, 8, b"a deep reply")
+    need_stack(state, 8, b"a deeply nested reply")
     _begin_field(state, host, VERBATIM_STRING if kind == c"=" else SET if kind == c"~" else MAP)
     lua.createtable(state, 0, 0)
     if kind == c"=":

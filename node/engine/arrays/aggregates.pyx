@@ -242,7 +242,7 @@ cdef int arop(Request request) noexcept nogil:
 
 compiled(
     whole(arop), b"AROP",
-    "Returns one figure for the elements between two indices: of numbers the sum, the least, the greatest, or their bits combined; "
-    "how many there are, or equal a value.",
+    "Aggregates the elements between two indices: the sum, minimum, maximum or a bitwise combination of the numbers, "
+    "or a count of all elements or of those equal to a value.",
     arity=-5, flags=READONLY, keys=READS, complexity="O(M), M: elements in the range", **OF_ARRAYS,
 )

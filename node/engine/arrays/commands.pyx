@@ -202,11 +202,11 @@ UPDATES = [key_at(1, RW | UPDATE)]
 DELETES = [key_at(1, RW | DELETE)]
 
 compiled(
-    whole(arset), b"ARSET", "Sets elements of an array, from an index on; returns how many indices had none.",
+    whole(arset), b"ARSET", "Sets consecutive elements of an array, starting at an index; returns how many indices were empty.",
     arity=-4, flags=WRITE | DENYOOM | FAST, keys=UPDATES, complexity="O(M), M: elements given", **OF_ARRAYS,
 )
 compiled(
-    whole(armset), b"ARMSET", "Sets elements of an array at any indices; returns how many of these had none.",
+    whole(armset), b"ARMSET", "Sets elements of an array at the given indices; returns how many indices were empty.",
     arity=-4, flags=WRITE | DENYOOM | FAST, keys=UPDATES, complexity="O(M), M: elements given", **OF_ARRAYS,
 )
 compiled(
@@ -214,12 +214,12 @@ compiled(
     arity=3, flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
-    whole(armget), b"ARMGET", "Returns the elements of an array at some indices, null where there is none.",
+    whole(armget), b"ARMGET", "Returns the elements of an array at the given indices, null for an empty index.",
     arity=-3, flags=READONLY | FAST, keys=READS, complexity="O(M), M: indices given", **OF_ARRAYS,
 )
 compiled(
     whole(argetrange), b"ARGETRANGE",
-    "Returns what stands at each index between two, null in gaps; in descending order when the first is the greater one.",
+    "Returns the element at each index of a range, null for gaps; in descending order if the first index is higher.",
     arity=4, flags=READONLY, keys=READS, complexity="O(M), M: indices in the range", **OF_ARRAYS,
 )
 compiled(
@@ -227,7 +227,7 @@ compiled(
     arity=-4, flags=READONLY, keys=READS, complexity="O(M), M: elements in the range", **OF_ARRAYS,
 )
 compiled(
-    whole(arlen), b"ARLEN", "Returns the greatest index at which an array has an element, and one.",
+    whole(arlen), b"ARLEN", "Returns the highest used index of an array plus one.",
     arity=2, flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
@@ -235,10 +235,10 @@ compiled(
     arity=2, flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
-    whole(ardel), b"ARDEL", "Removes the elements of an array at some indices, and the key with the last one.",
+    whole(ardel), b"ARDEL", "Removes the elements of an array at the given indices; removes the key if the array becomes empty.",
     arity=-3, flags=WRITE | FAST, keys=DELETES, complexity="O(M), M: indices given", **OF_ARRAYS,
 )
 compiled(
-    whole(ardelrange), b"ARDELRANGE", "Removes the elements between two indices, or several times two.",
+    whole(ardelrange), b"ARDELRANGE", "Removes the elements in one or more ranges of indices.",
     arity=-4, flags=WRITE, keys=DELETES, complexity="O(M), M: elements removed", **OF_ARRAYS,
 )

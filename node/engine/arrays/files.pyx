@@ -99,9 +99,9 @@ cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
     while is_fine and count:
         is_fine = read_length(&data, &index) and read_length(&data, &code)
         if is_fine and index == NO_INDEX:
-            is_fine = refuse(&data, b"an element of an array at an index that is too great")
+            is_fine = refuse(&data, b"an array index out of range")
         elif is_fine and code > SHORT_TEXT:
-            is_fine = refuse(&data, b"an unknown kind of element of an array")
+            is_fine = refuse(&data, b"an array element of unknown type")
         elif is_fine:
             is_fine = skip_bytes(&data, 1, NUMBER_BYTES) if code in (NUMBER, DECIMAL) else skip_strings(&data, 1)
         count -= 1

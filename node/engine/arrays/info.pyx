@@ -144,6 +144,6 @@ cdef int arinfo(Request request) noexcept nogil:
 
 
 compiled(
-    whole(arinfo), b"ARINFO", "Tells how an array is stored, with FULL also how full its slices are.",
+    whole(arinfo), b"ARINFO", "Describes how an array is stored; FULL adds how full its slices are.",
     arity=-2, flags=READONLY, keys=READS, complexity="O(S), S: slices", **OF_ARRAYS,
 )

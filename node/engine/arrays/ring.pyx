@@ -158,11 +158,11 @@ cdef int arlastitems(Request request) noexcept nogil:
 
 
 compiled(
-    whole(arinsert), b"ARINSERT", "Sets elements of an array behind the one that was inserted last; returns the last index.",
+    whole(arinsert), b"ARINSERT", "Inserts elements into an array after the last inserted element; returns the last index written.",
     arity=-3, flags=WRITE | DENYOOM | FAST, keys=UPDATES, complexity="O(M), M: elements given", **OF_ARRAYS,
 )
 compiled(
-    whole(arnext), b"ARNEXT", "Returns the index where the next element will be inserted, null behind the last index.",
+    whole(arnext), b"ARNEXT", "Returns the index where the next element will be inserted, or null if no index is left.",
     arity=2, flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
@@ -170,11 +170,11 @@ compiled(
     arity=3, flags=WRITE | FAST, keys=UPDATES, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
-    whole(arring), b"ARRING", "Inserts elements into an array that is a ring of a given size; returns the last index.",
+    whole(arring), b"ARRING", "Inserts elements into an array used as a ring buffer of a given size; returns the last index written.",
     arity=-4, flags=WRITE | DENYOOM, keys=UPDATES,
-    complexity="O(M), M: elements given; O(N + M) when the ring gets another size", **OF_ARRAYS,
+    complexity="O(M), M: elements given; O(N + M) when the ring is resized", **OF_ARRAYS,
 )
 compiled(
-    whole(arlastitems), b"ARLASTITEMS", "Returns what was inserted last, in order, or with REV the last first.",
+    whole(arlastitems), b"ARLASTITEMS", "Returns the most recently inserted elements, oldest first, or newest first with REV.",
     arity=-3, flags=READONLY, keys=READS, complexity="O(M), M: elements returned", **OF_ARRAYS,
 )

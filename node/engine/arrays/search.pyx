@@ -233,6 +233,6 @@ cdef int argrep(Request request) noexcept nogil:
 
 compiled(
     whole(argrep), b"ARGREP",
-    "Returns the indices of elements that equal or contain a text, or match a pattern or regular expression, between two indices.",
+    "Searches a range of an array by exact value, substring, pattern or regular expression; returns the matching indices.",
     arity=-6, flags=READONLY, keys=READS, complexity="O(M * P), M: bytes in the range, P: length of the patterns", **OF_ARRAYS,
 )

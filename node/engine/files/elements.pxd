@@ -44,7 +44,7 @@ cdef inline bint next_element(Elements* elements, Input* data, Buffer* room, Tex
     if elements.form == LISTPACK and elements.at < elements.end and elements.number != elements.count:
         elements.number += 1
         elements.at = next_entry(elements.at, elements.end, text)
-        return elements.at != NULL or refuse(data, b"a damaged entry of a listpack")
+        return elements.at != NULL or refuse(data, b"a corrupt listpack entry")
     return next_packed(elements, data, text)
 
 

@@ -50,11 +50,11 @@ cdef bint open_elements(Elements* elements, Input* data, int form, int width, Bu
         return False
     elements.start, elements.end = text.start, text.start + text.size - 1
     if not _is_framed(elements, text.size):
-        return refuse(data, b"a packed collection of another length than it says")
+        return refuse(data, b"a packed collection with a wrong length or end marker")
     rewind(elements)
     if elements.at == elements.end and elements.count in (0, NOT_TOLD):
         return refuse_empty(data)
-    return not elements.count % width or elements.count == NOT_TOLD or refuse(data, b"half an element")
+    return not elements.count % width or elements.count == NOT_TOLD or refuse(data, b"an incomplete element")
 
 
 cdef bint _is_framed(Elements* elements, size_t size) noexcept nogil:
@@ -107,16 +107,16 @@ cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogi
     if elements.at < elements.end and elements.number != elements.count:
         elements.number += 1
         if elements.form == ZIPLIST:
-            return _next_in_ziplist(elements, text) or refuse(data, b"a damaged entry of a ziplist")
-        return _next_in_zipmap(elements, text) or refuse(data, b"a damaged pair of a zipmap")
+            return _next_in_ziplist(elements, text) or refuse(data, b"a corrupt ziplist entry")
+        return _next_in_zipmap(elements, text) or refuse(data, b"a corrupt zipmap pair")
     if elements.at < elements.end or elements.count not in (elements.number, NOT_TOLD):
-        refuse(data, b"a packed collection of another number of entries than it says")
+        refuse(data, b"a packed collection with a wrong entry count")
     elif elements.form == ZIPMAP and elements.number & 1:
-        refuse(data, b"a zipmap that ends within a pair")
+        refuse(data, b"a zipmap with an incomplete pair")
     elif elements.form == ZIPLIST and unsigned_at(<const unsigned char*> elements.start + 4, 4) != (
         <uint64_t> (elements.end - elements.start) - elements.before
     ):
-        refuse(data, b"a ziplist whose last entry is elsewhere")
+        refuse(data, b"a ziplist with a wrong tail offset")
     return False
 
 

@@ -23,7 +23,7 @@ cdef bint read_length(Input* data, uint64_t* length) noexcept nogil:
     if data.at[0] >= 0x40:
         width = 1 if data.at[0] < 0x80 else 4 if data.at[0] == LENGTH_32 else 8 if data.at[0] == LENGTH_64 else 0
         if not width:
-            return refuse(data, b"no length where one is expected")
+            return refuse(data, b"an invalid length encoding")
         if not has(data, 1 + width):
             return False
         length[0] = (length[0] << 8 if width == 1 else 0) | big_endian(data.at + 1, width)
@@ -49,12 +49,12 @@ cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil:
         if not read_length(data, &packed) or not read_length(data, &size):
             return False
         if packed > STRING_BYTES_MAX or size > packed * EXPANSION_MAX:
-            return refuse(data, b"compressed data that cannot be so long")
+            return refuse(data, b"compressed data with an impossible length")
         if not has(data, packed):
             return False
         room.size = 0
         if not unpack(data.at, packed, <unsigned char*> reserve(room, size + 1), size):
-            return refuse(data, b"damaged LZF data")
+            return refuse(data, b"corrupt LZF data")
         text.start, text.size = room.start, size
         data.at += packed
         return True

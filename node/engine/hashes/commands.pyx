@@ -493,12 +493,12 @@ ALL = {"arity": 2, "since": "2.0.0", "flags": READONLY, "keys": READS, "tips": [
 COUNTS = {"arity": 4, "flags": WRITE | DENYOOM | FAST, "keys": [key_at(1, RW | ACCESS | UPDATE)], "complexity": "O(1)", **OF_HASHES}
 
 compiled(
-    whole(hset), b"HSET", "Sets fields of a hash, and creates the hash when there is none; returns how many fields are new.",
+    whole(hset), b"HSET", "Sets fields of a hash, creating the hash if needed; returns how many fields are new.",
     arity=-4, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
     complexity="O(N), N: fields given", **OF_HASHES,
 )
 compiled(
-    whole(hmset), b"HMSET", "Sets fields of a hash, and creates the hash when there is none.",
+    whole(hmset), b"HMSET", "Sets fields of a hash, creating the hash if needed.",
     arity=-4, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
     complexity="O(N), N: fields given", deprecated_since="4.0.0", replaced_by="`HSET` with multiple field-value pairs",
     **OF_HASHES,
@@ -508,7 +508,7 @@ compiled(
     arity=4, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hdel), b"HDEL", "Removes fields of a hash, and the hash with its last field; returns how many there were.",
+    whole(hdel), b"HDEL", "Removes fields from a hash, and the key if the hash becomes empty; returns how many were removed.",
     arity=-3, since="2.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(N), N: fields given",
     **OF_HASHES,
 )
@@ -525,7 +525,7 @@ compiled(
     arity=3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hmget), b"HMGET", "Returns the values of fields of a hash; null for a field that it does not have.",
+    whole(hmget), b"HMGET", "Returns the values of fields of a hash; null for a missing field.",
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(N), N: fields given", **OF_HASHES,
 )
 compiled(
@@ -537,7 +537,7 @@ compiled(
     arity=2, since="2.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hstrlen), b"HSTRLEN", "Returns the length in bytes of the value of a field, 0 when there is none.",
+    whole(hstrlen), b"HSTRLEN", "Returns the length in bytes of a field's value, or 0 if the field is missing.",
     arity=3, since="3.2.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
@@ -546,12 +546,12 @@ compiled(
 compiled(whole(hkeys), b"HKEYS", "Returns all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
 compiled(whole(hvals), b"HVALS", "Returns the values of all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
 compiled(
-    whole(hscan), b"HSCAN", "Returns some of the fields of a hash with their values, and the cursor to go on with.",
-    arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) a call, O(N) for all of them together",
+    whole(hscan), b"HSCAN", "Returns a batch of a hash's fields with their values, and the cursor for the next call.",
+    arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",
     tips=["nondeterministic_output"], **OF_HASHES,
 )
 compiled(
-    whole(hrandfield), b"HRANDFIELD", "Returns random fields of a hash: different ones, or with a negative count any.",
+    whole(hrandfield), b"HRANDFIELD", "Returns random fields of a hash; they are distinct unless the count is negative.",
     arity=-2, since="6.2.0", flags=READONLY, keys=READS, complexity="O(N), N: fields returned",
     tips=["nondeterministic_output"], **OF_HASHES,
 )

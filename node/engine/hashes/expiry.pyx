@@ -532,31 +532,31 @@ compiled(whole(hpexpire), b"HPEXPIRE", "Sets the time to live of fields of a has
 compiled(whole(hexpireat), b"HEXPIREAT", "Sets when fields of a hash expire, as Unix time in seconds.", **SETS)
 compiled(whole(hpexpireat), b"HPEXPIREAT", "Sets when fields of a hash expire, as Unix time in milliseconds.", **SETS)
 compiled(
-    whole(hpersist), b"HPERSIST", "Takes the time to live from fields of a hash.",
+    whole(hpersist), b"HPERSIST", "Removes the time to live from fields of a hash.",
     arity=-5, since="7.4.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], **OF_FIELDS,
 )
 compiled(
-    whole(httl), b"HTTL", "Returns the time to live of fields in seconds; -1 for none, -2 for a field that is not there.",
+    whole(httl), b"HTTL", "Returns the time to live of fields in seconds; -1 for none, -2 for a missing field.",
     tips=["nondeterministic_output"], **ASKS,
 )
 compiled(
-    whole(hpttl), b"HPTTL", "Returns the time to live of fields in milliseconds; -1 for none, -2 for a field that is not there.",
+    whole(hpttl), b"HPTTL", "Returns the time to live of fields in milliseconds; -1 for none, -2 for a missing field.",
     tips=["nondeterministic_output"], **ASKS,
 )
 compiled(
     whole(hexpiretime), b"HEXPIRETIME",
-    "Returns when fields expire, as Unix time in seconds; -1 for never, -2 for a field that is not there.", **ASKS,
+    "Returns when fields expire, as Unix time in seconds; -1 for never, -2 for a missing field.", **ASKS,
 )
 compiled(
     whole(hpexpiretime), b"HPEXPIRETIME",
-    "Returns when fields expire, as Unix time in milliseconds; -1 for never, -2 for no such field.", **ASKS,
+    "Returns when fields expire, as Unix time in milliseconds; -1 for never, -2 for a missing field.", **ASKS,
 )
 compiled(
-    whole(hsetex), b"HSETEX", "Sets fields of a hash with a time to live, all or none.",
+    whole(hsetex), b"HSETEX", "Sets fields of a hash with a time to live; either all fields are set or none.",
     arity=-6, since="8.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)], **OF_FIELDS,
 )
 compiled(
-    whole(hgetex), b"HGETEX", "Returns the values of fields of a hash, and sets their time to live or takes it.",
+    whole(hgetex), b"HGETEX", "Returns the values of fields of a hash, and sets or clears their time to live.",
     arity=-5, since="8.0.0", flags=WRITE | FAST,
     keys=[key_at(1, RW | ACCESS | UPDATE, "RW and UPDATE because it changes the TTL")], **OF_FIELDS,
 )

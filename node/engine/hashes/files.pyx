@@ -155,7 +155,7 @@ cdef bint _is_whole(Input* data, int code, uint64_t fields) noexcept nogil:
 
 cdef bint _check_deadline(Input* data, Field* field, int64_t deadline_ms) noexcept nogil:
     field.deadline_ms = deadline_ms
-    return 0 <= deadline_ms <= TIME_MAX_MS or refuse(data, b"a field that expires at an impossible time")
+    return 0 <= deadline_ms <= TIME_MAX_MS or refuse(data, b"a field with an invalid expiry time")
 
 
 cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Field* field, Text* name, Text* text) noexcept nogil:
@@ -180,7 +180,7 @@ cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Fi
         return deadline_ms == -1 or _check_deadline(data, field, deadline_ms or 1)
     if _width_of(code) == 3:
         if not next_element(fields, data, &value.more, &deadline) or not parse_integer(deadline.start, deadline.size, &deadline_ms):
-            return refuse(data, b"a field whose deadline is not an integer")
+            return refuse(data, b"a field whose expiry time is not an integer")
         return _check_deadline(data, field, deadline_ms)
     return True
 
@@ -233,7 +233,7 @@ cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noex
         fill_in(&filling, new_record(field.name, field.name_size, STRING, field.text, field.size, field.deadline_ms, NULL))
         _note_deadline(value, field.deadline_ms)
     if not end_filling(&filling):
-        return refuse(data, b"a field twice")
+        return refuse(data, b"a duplicate field")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if fields.form != ONE_BY_ONE else fields.count - fields.number

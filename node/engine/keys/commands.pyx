@@ -223,19 +223,19 @@ _OF_KEYS = {"group": "generic", "categories": ["keyspace"]}
 _SUMMED = {"tips": ("request_policy:multi_shard", "response_policy:agg_sum"), **_OF_KEYS}
 
 compiled(
-    whole(del_), b"DEL", "Removes keys; returns how many there were.",
+    whole(del_), b"DEL", "Removes keys; returns how many were removed.",
     arity=-2, since="1.0.0", flags=WRITE, keys=[keys(1, RM | DELETE)], complexity="O(N), N: elements of the values", **_SUMMED,
 )
 compiled(
-    whole(unlink), b"UNLINK", "Removes keys; returns how many there were.",
+    whole(unlink), b"UNLINK", "Removes keys; returns how many were removed.",
     arity=-2, since="4.0.0", flags=WRITE | FAST, keys=[keys(1, RM | DELETE)], complexity="O(N), N: keys", **_SUMMED,
 )
 compiled(
-    whole(exists), b"EXISTS", "Returns how many of the keys exist; one named twice counts twice.",
+    whole(exists), b"EXISTS", "Returns how many of the keys exist; a key given twice counts twice.",
     arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys", **_SUMMED,
 )
 compiled(
-    whole(exists), b"TOUCH", "Returns how many of the keys exist, and counts as an access to them.",
+    whole(exists), b"TOUCH", "Marks keys as accessed; returns how many of them exist.",
     arity=-2, since="3.2.1", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys", **_SUMMED,
 )
 compiled(
@@ -243,12 +243,12 @@ compiled(
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **_OF_KEYS,
 )
 compiled(
-    whole(rename), b"RENAME", "Gives a key another name, in place of any key that has it.",
+    whole(rename), b"RENAME", "Renames a key, replacing any key that has the new name.",
     arity=3, since="1.0.0", flags=WRITE, keys=[key_at(1, RW | ACCESS | DELETE), key_at(2, OW | UPDATE)], complexity="O(1)",
     **_OF_KEYS,
 )
 compiled(
-    whole(renamenx), b"RENAMENX", "Gives a key another name only when no key has it.",
+    whole(renamenx), b"RENAMENX", "Renames a key only if the new name is not in use.",
     arity=3, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE), key_at(2, OW | INSERT)],
     complexity="O(1)", **_OF_KEYS,
 )
@@ -263,9 +263,9 @@ compiled(
 )
 for _handler, _name, _summary, _since in (
     (whole(encoding), b"OBJECT|ENCODING", "Returns how the value of a key is stored.", "2.2.3"),
-    (whole(refcount), b"OBJECT|REFCOUNT", "Returns how many own the value of a key.", "2.2.3"),
-    (whole(idletime), b"OBJECT|IDLETIME", "Returns for how many seconds a key has not been used.", "2.2.3"),
-    (whole(freq), b"OBJECT|FREQ", "Returns a logarithmic measure, fading with time, of how often a key is used.", "4.0.0"),
+    (whole(refcount), b"OBJECT|REFCOUNT", "Returns the number of references to the value of a key.", "2.2.3"),
+    (whole(idletime), b"OBJECT|IDLETIME", "Returns the number of seconds since a key was last used.", "2.2.3"),
+    (whole(freq), b"OBJECT|FREQ", "Returns how often a key is used, as a logarithmic counter that decays over time.", "4.0.0"),
 ):
     compiled(
         _handler, _name, _summary, arity=3, since=_since, flags=READONLY, keys=[key_at(2, RO)], complexity="O(1)",

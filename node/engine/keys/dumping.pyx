@@ -34,7 +34,7 @@ cdef int dump(Request request) noexcept nogil:
 
 
 compiled(
-    whole(dump), b"DUMP", "Returns the value of a key in the form that RESTORE takes.",
+    whole(dump), b"DUMP", "Returns the value of a key, serialised for RESTORE.",
     arity=2, group="generic", since="2.6.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], categories=["keyspace"],
     tips=["nondeterministic_output"],
     complexity="O(N), N: bytes of the value",

@@ -147,7 +147,7 @@ compiled(whole(pexpire), b"PEXPIRE", "Sets the time to live of a key in millisec
 compiled(whole(expireat), b"EXPIREAT", "Sets when a key expires, as Unix time in seconds.", since="1.2.0", **_CHANGES)
 compiled(whole(pexpireat), b"PEXPIREAT", "Sets when a key expires, as Unix time in milliseconds.", since="2.6.0", **_CHANGES)
 compiled(
-    whole(persist), b"PERSIST", "Takes the time to live from a key.",
+    whole(persist), b"PERSIST", "Removes the time to live from a key.",
     arity=2, since="2.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], **_OF_KEYS,
 )
 compiled(

@@ -282,7 +282,7 @@ for _name, _group, _since, _flags in (
     (b"RESTORE", "generic", "2.6.0", WRITE | DENYOOM), (b"RESTORE-ASKING", "server", "3.0.0", WRITE | DENYOOM | ASKING),
 ):
     compiled(
-        whole(restore), _name, "Creates a key of a value that DUMP has returned.",
+        whole(restore), _name, "Creates a key from a DUMP payload.",
         arity=-4, group=_group, since=_since, flags=_flags, keys=[key_at(1, OW | UPDATE)], categories=["keyspace", "dangerous"],
         complexity="O(N), N: bytes of the payload; O(N log N) for sorted sets", waits=True,
     )

@@ -50,7 +50,7 @@ cdef int usage(Request request) noexcept nogil:
 
 
 compiled(
-    whole(usage), b"MEMORY|USAGE", "Estimates the memory of a key and its value, in bytes.",
-    arity=-3, group="server", since="4.0.0", flags=READONLY, keys=[key_at(2, RO)], complexity="O(N), N: elements that are measured",
+    whole(usage), b"MEMORY|USAGE", "Estimates the memory used by a key and its value, in bytes.",
+    arity=-3, group="server", since="4.0.0", flags=READONLY, keys=[key_at(2, RO)], complexity="O(N), N: elements sampled",
     categories=[],
 )

@@ -313,14 +313,15 @@ cdef int dbsize(Request request) noexcept nogil:
 _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "flags": READONLY, "keys": []}
 
 compiled(
-    whole(scan), b"SCAN", "Returns some of the keys, and the cursor to go on with.",
-    arity=-2, since="2.8.0", complexity="O(1) a call, O(N) for all, N: keys",
+    whole(scan), b"SCAN", "Returns a batch of keys, and the cursor for the next call.",
+    arity=-2, since="2.8.0", complexity="O(1) per call, O(N) for a full scan, N: keys",
     tips=["nondeterministic_output", "request_policy:special", "response_policy:special"], **_OF_KEYS,
 )
 compiled(
-    whole(clusterscan), b"CLUSTERSCAN", "Returns some of the keys of a whole cluster, and the cursor to go on with, at its node.",
+    whole(clusterscan), b"CLUSTERSCAN",
+    "Scans a whole cluster: returns a batch of keys, and a cursor that routes the next call to the right node.",
     arity=-2, group="cluster", since="9.1.0", flags=READONLY, keys=[key_at(1, KeyFlag.NOT_KEY)],
-    complexity="O(1) a call, O(N) for all, N: keys", categories=["keyspace"],
+    complexity="O(1) per call, O(N) for a full scan, N: keys", categories=["keyspace"],
     tips=["nondeterministic_output", "request_policy:special", "response_policy:special"],
 )
 compiled(

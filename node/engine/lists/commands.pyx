@@ -291,35 +291,35 @@ READS = [key_at(1, RO | ACCESS)]
 INSERTS = [key_at(1, RW | INSERT)]
 
 compiled(
-    whole(lpush), b"LPUSH", "Puts elements before a list, the last one first; creates the list when there is none.",
+    whole(lpush), b"LPUSH", "Adds elements to the head of a list, so the last argument ends up first; creates the list if needed.",
     arity=-3, since="1.0.0", flags=WRITE | DENYOOM | FAST, keys=INSERTS, complexity="O(M), M: elements given", **OF_LISTS,
 )
 compiled(
-    whole(rpush), b"RPUSH", "Puts elements behind a list; creates the list when there is none.",
+    whole(rpush), b"RPUSH", "Adds elements to the tail of a list; creates the list if needed.",
     arity=-3, since="1.0.0", flags=WRITE | DENYOOM | FAST, keys=INSERTS, complexity="O(M), M: elements given", **OF_LISTS,
 )
 compiled(
-    whole(lpushx), b"LPUSHX", "Puts elements before a list only when there is one.",
+    whole(lpushx), b"LPUSHX", "Adds elements to the head of a list only if the list exists.",
     arity=-3, since="2.2.0", flags=WRITE | DENYOOM | FAST, keys=INSERTS, complexity="O(M), M: elements given", **OF_LISTS,
 )
 compiled(
-    whole(rpushx), b"RPUSHX", "Puts elements behind a list only when there is one.",
+    whole(rpushx), b"RPUSHX", "Adds elements to the tail of a list only if the list exists.",
     arity=-3, since="2.2.0", flags=WRITE | DENYOOM | FAST, keys=INSERTS, complexity="O(M), M: elements given", **OF_LISTS,
 )
 compiled(
-    whole(llen), b"LLEN", "Returns how many elements a list has, 0 when there is none.",
+    whole(llen), b"LLEN", "Returns the length of a list, or 0 if the key is missing.",
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    whole(lindex), b"LINDEX", "Returns the element of a list at an index, a negative one from its end.",
+    whole(lindex), b"LINDEX", "Returns the element of a list at an index; negative indices count from the end.",
     arity=3, since="1.0.0", flags=READONLY, keys=READS, complexity="O(log N)", **OF_LISTS,
 )
 compiled(
-    whole(lrange), b"LRANGE", "Returns the elements of a list between two indices, both included, negative ones from its end.",
+    whole(lrange), b"LRANGE", "Returns the elements of a list between two indices, inclusive; negative indices count from the end.",
     arity=4, since="1.0.0", flags=READONLY, keys=READS, complexity="O(log N + M), M: elements returned", **OF_LISTS,
 )
 compiled(
-    whole(lpos), b"LPOS", "Returns the indices of elements of a list that equal a given one.",
+    whole(lpos), b"LPOS", "Returns the indices of the list elements that equal a value.",
     arity=-3, since="6.0.6", flags=READONLY, keys=READS, complexity="O(N)", **OF_LISTS,
 )
 compiled(
@@ -327,14 +327,16 @@ compiled(
     arity=4, since="1.0.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)], complexity="O(log N)", **OF_LISTS,
 )
 compiled(
-    whole(linsert), b"LINSERT", "Puts an element before or after the first one that equals a given one; returns the length, or -1.",
+    whole(linsert), b"LINSERT",
+    "Inserts an element before or after the first match of a pivot; returns the new length, or -1 if there is no match.",
     arity=5, since="2.2.0", flags=WRITE | DENYOOM, keys=INSERTS, complexity="O(N)", **OF_LISTS,
 )
 compiled(
-    whole(lrem), b"LREM", "Removes elements that equal a given one: so many of the first, the last (negative), or all (0).",
+    whole(lrem), b"LREM",
+    "Removes up to a count of elements that equal a value: from the head, from the tail if negative, or all if 0.",
     arity=4, since="1.0.0", flags=WRITE, keys=[key_at(1, RW | DELETE)], complexity="O(N)", **OF_LISTS,
 )
 compiled(
-    whole(ltrim), b"LTRIM", "Removes all elements but those between two indices, both included.",
+    whole(ltrim), b"LTRIM", "Trims a list to the elements between two indices, inclusive.",
     arity=4, since="1.0.0", flags=WRITE, keys=[key_at(1, RW | DELETE)], complexity="O(M), M: elements removed", **OF_LISTS,
 )

@@ -174,7 +174,7 @@ cdef bint _read_node(Input* data, int code, Loaded* value) noexcept nogil:
     if kind == LONG_STRING:
         return read_string(data, &value.text, &text) and _push_text(big, &text)
     if kind != PACKED_STRINGS:
-        return refuse(data, b"a node of a list of an unknown kind")
+        return refuse(data, b"a list node of unknown type")
     if not open_elements(&strings, data, LISTPACK if code == LIST_NODES else ZIPLIST, 1, &value.pack):
         if data.wrong == EMPTY:
             data.wrong = NULL

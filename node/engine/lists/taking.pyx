@@ -264,40 +264,40 @@ compiled(
     arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(lmpop), b"LMPOP", "Removes and returns elements from an end of the first of several lists that exists.",
+    whole(lmpop), b"LMPOP", "Removes and returns elements from either end of the first non-empty list.",
     arity=-4, since="7.0.0", flags=WRITE, keys=[counted_keys(1, TAKES)],
     complexity="O(K + M), K: keys given, M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(lmove), b"LMOVE", "Moves an element from an end of a list to an end of another (or the same) and returns it.",
+    whole(lmove), b"LMOVE", "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
     arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    whole(rpoplpush), b"RPOPLPUSH", "Moves the last element of a list before the first of another (or the same) and returns it.",
+    whole(rpoplpush), b"RPOPLPUSH", "Moves the last element of a list to the head of another (or the same) list, and returns it.",
     arity=3, since="1.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)",
     deprecated_since="6.2.0", replaced_by="`LMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
 )
 compiled(
-    whole(blpop), b"BLPOP", "Removes and returns the first element of the first list that has one, and waits for one.",
+    whole(blpop), b"BLPOP", "Removes and returns the first element of the first non-empty list; blocks while all are empty.",
     arity=-3, since="2.0.0", flags=WRITE | BLOCKING, keys=[keys(1, TAKES, last=-2)], takes=b"list",
     complexity="O(K), K: keys given", **OF_LISTS,
 )
 compiled(
-    whole(brpop), b"BRPOP", "Removes and returns the last element of the first list that has one, and waits for one.",
+    whole(brpop), b"BRPOP", "Removes and returns the last element of the first non-empty list; blocks while all are empty.",
     arity=-3, since="2.0.0", flags=WRITE | BLOCKING, keys=[keys(1, TAKES, last=-2)], takes=b"list",
     complexity="O(K), K: keys given", **OF_LISTS,
 )
 compiled(
-    whole(blmpop), b"BLMPOP", "Removes and returns elements from an end of the first list that has some, and waits for one.",
+    whole(blmpop), b"BLMPOP", "Removes and returns elements from either end of the first non-empty list; blocks while all are empty.",
     arity=-5, since="7.0.0", flags=WRITE | BLOCKING, keys=[counted_keys(2, TAKES)], takes=b"list",
     complexity="O(K + M), K: keys given, M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(blmove), b"BLMOVE", "Moves an element from an end of a list to an end of another, and waits for one.",
+    whole(blmove), b"BLMOVE", "Moves an element from either end of a list to either end of another; blocks while the source is empty.",
     arity=6, since="6.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    whole(brpoplpush), b"BRPOPLPUSH", "Moves the last element of a list before the first of another, and waits for one.",
+    whole(brpoplpush), b"BRPOPLPUSH", "Moves the last element of a list to the head of another; blocks while the source is empty.",
     arity=4, since="2.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)",
     deprecated_since="6.2.0", replaced_by="`BLMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
 )

@@ -422,27 +422,27 @@ compiled(
     arity=-2, since="1.0.0", complexity=INTERSECTION, **READS,
 )
 compiled(
-    whole(sunion), b"SUNION", "Returns the members that any of several sets has.",
+    whole(sunion), b"SUNION", "Returns the union of several sets.",
     arity=-2, since="1.0.0", complexity=TOTAL, **READS,
 )
 compiled(
-    whole(sdiff), b"SDIFF", "Returns the members of the first of several sets that none of the others has.",
+    whole(sdiff), b"SDIFF", "Returns the members of the first set that are in none of the other sets.",
     arity=-2, since="1.0.0", complexity=TOTAL, **READS,
 )
 compiled(
-    whole(sinterstore), b"SINTERSTORE", "Stores the members that several sets have in common; returns how many.",
+    whole(sinterstore), b"SINTERSTORE", "Stores the members that several sets have in common; returns their number.",
     arity=-3, since="1.0.0", complexity=INTERSECTION, **STORES,
 )
 compiled(
-    whole(sunionstore), b"SUNIONSTORE", "Stores the members that any of several sets has; returns how many.",
+    whole(sunionstore), b"SUNIONSTORE", "Stores the union of several sets; returns its size.",
     arity=-3, since="1.0.0", complexity=TOTAL, **STORES,
 )
 compiled(
     whole(sdiffstore), b"SDIFFSTORE",
-    "Stores the members of the first of several sets that none of the others has; returns how many.",
+    "Stores the members of the first set that are in none of the other sets; returns their number.",
     arity=-3, since="1.0.0", complexity=TOTAL, **STORES,
 )
 compiled(
-    whole(sintercard), b"SINTERCARD", "Returns how many members several sets have in common, or that they are as many as a limit.",
+    whole(sintercard), b"SINTERCARD", "Counts the members that several sets have in common, up to an optional limit.",
     arity=-3, since="7.0.0", flags=READONLY, keys=[counted_keys(1, RO | ACCESS)], complexity=INTERSECTION, **OF_SETS,
 )

@@ -247,12 +247,12 @@ cdef void _reply_many(Request request, const char* record, int64_t count) noexce
 OF_SETS = {"group": "set", "categories": ["set"], "tips": ["nondeterministic_output"]}
 
 compiled(
-    whole(spop), b"SPOP", "Removes and returns a random member of a set, or with a count as many.",
+    whole(spop), b"SPOP", "Removes and returns a random member of a set, or up to a count of members.",
     arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE)],
     complexity="O(M), M: members removed", **OF_SETS,
 )
 compiled(
-    whole(srandmember), b"SRANDMEMBER", "Returns random members of a set: different ones, or with a negative count any.",
+    whole(srandmember), b"SRANDMEMBER", "Returns random members of a set; they are distinct unless the count is negative.",
     arity=-2, since="1.0.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(M), M: members returned",
     **OF_SETS,
 )

@@ -271,12 +271,12 @@ OF_SETS = {"group": "set", "categories": ["set"]}
 READS = [key_at(1, RO | ACCESS)]
 
 compiled(
-    whole(sadd), b"SADD", "Adds members to a set, and makes the set when there is none; returns how many are new.",
+    whole(sadd), b"SADD", "Adds members to a set, creating the set if needed; returns how many are new.",
     arity=-3, since="1.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)],
     complexity="O(M), M: members given", **OF_SETS,
 )
 compiled(
-    whole(srem), b"SREM", "Removes members from a set; returns how many there were.",
+    whole(srem), b"SREM", "Removes members from a set; returns how many were removed.",
     arity=-3, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)],
     complexity="O(M), M: members given", **OF_SETS,
 )
@@ -286,7 +286,7 @@ compiled(
     complexity="O(1)", **OF_SETS,
 )
 compiled(
-    whole(scard), b"SCARD", "Returns how many members a set has, 0 when there is none.",
+    whole(scard), b"SCARD", "Returns how many members a set has, or 0 if the key is missing.",
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_SETS,
 )
 compiled(
@@ -294,16 +294,16 @@ compiled(
     arity=3, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_SETS,
 )
 compiled(
-    whole(smismember), b"SMISMEMBER", "Returns of each of several members whether a set has it.",
+    whole(smismember), b"SMISMEMBER", "Returns, for each given member, whether it is in a set.",
     arity=-3, since="6.2.0", flags=READONLY | FAST, keys=READS, complexity="O(M), M: members given", **OF_SETS,
 )
 compiled(
-    whole(smembers), b"SMEMBERS", "Returns what a set holds.",
+    whole(smembers), b"SMEMBERS", "Returns every member of a set.",
     arity=2, since="1.0.0", flags=READONLY, keys=READS, complexity="O(N)",
     tips=["nondeterministic_output_order"], **OF_SETS,
 )
 compiled(
-    whole(sscan), b"SSCAN", "Returns some of the members of a set, and the cursor to go on with.",
-    arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) a call, O(N) for all of them together",
+    whole(sscan), b"SSCAN", "Returns a batch of a set's members, and the cursor for the next call.",
+    arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",
     tips=["nondeterministic_output"], **OF_SETS,
 )

@@ -94,15 +94,15 @@ cdef bint _load_ints(Input* data, const Limits* limits, Loaded* value) noexcept 
         return False
     numbers = <const unsigned char*> text.start + INTS_HEADER_BYTES
     if text.size < INTS_HEADER_BYTES:
-        return refuse(data, b"integers of a set without their number")
+        return refuse(data, b"an intset with an incomplete header")
     width, count = <int> unsigned_at(numbers - 8, 4), unsigned_at(numbers - 4, 4)
     if width not in (2, 4, 8) or text.size - INTS_HEADER_BYTES != width * count:
-        return refuse(data, b"integers of a set of another width or number than it says")
+        return refuse(data, b"an intset with a wrong integer width or count")
     if not count:
         return refuse_empty(data)
     for at in range(1, count):
         if signed_at(numbers + (at - 1) * width, width) >= signed_at(numbers + at * width, width):
-            return refuse(data, b"integers of a set without order")
+            return refuse(data, b"an intset that is out of order")
     strict.set_entries = 0
     memset(&draft, 0, sizeof(Draft))
     member.text, member.hashed = NULL, 0
@@ -155,7 +155,7 @@ cdef bint _load_big(Elements* members, Input* data, Loaded* value) noexcept nogi
     while members.number < stop and next_element(members, data, &value.text, &text):
         fill_in(&filling, new_record(text.start, text.size, TRUE, NULL, 0, 0, NULL))
     if not end_filling(&filling):
-        return refuse(data, b"a member twice")
+        return refuse(data, b"a duplicate member")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if members.form != ONE_BY_ONE else members.count - members.number

@@ -514,27 +514,28 @@ cdef void _reply_gone(Request request, Claims* claims, const Buffer* gone) noexc
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 
 compiled(
-    whole(xack), b"XACK", "Removes entries from those pending in a group; returns how many were.",
+    whole(xack), b"XACK", "Acknowledges entries, which removes them from a group's pending list; returns how many were pending.",
     arity=-4, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )
 compiled(
-    whole(xnack), b"XNACK", "Gives pending entries back, so that another consumer can claim them at once; returns how many.",
+    whole(xnack), b"XNACK", "Releases pending entries, so that another consumer can claim them at once; returns how many.",
     arity=-7, since="8.8.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )
 compiled(
     whole(xpending), b"XPENDING", "Returns the entries pending in a group, or a summary of them.",
     arity=-3, since="5.0.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)],
-    complexity="O(log N + M), M: entries looked at, or consumers", tips=["nondeterministic_output"], **OF_STREAMS,
+    complexity="O(log N + M), M: entries or consumers examined", tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
-    whole(xclaim), b"XCLAIM", "Makes pending entries those of another consumer; returns those it got.",
+    whole(xclaim), b"XCLAIM", "Transfers pending entries to a consumer; returns the entries claimed.",
     arity=-6, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
-    whole(xautoclaim), b"XAUTOCLAIM", "Makes entries that are pending for long those of another consumer; returns those it got.",
+    whole(xautoclaim), b"XAUTOCLAIM",
+    "Transfers entries that have been idle for a minimum time to a consumer; returns the entries claimed.",
     arity=-6, since="6.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(log N + COUNT)",
     tips=["nondeterministic_output"], **OF_STREAMS,
 )

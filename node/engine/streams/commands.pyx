@@ -382,18 +382,19 @@ cdef int xrevrange(Request request) noexcept nogil:
 OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0"}
 
 compiled(
-    whole(xadd), b"XADD", "Adds an entry to a stream and returns its ID; creates the stream when there is none.",
+    whole(xadd), b"XADD", "Adds an entry to a stream, creating the stream if needed; returns the entry's ID.",
     arity=-5, flags=WRITE | DENYOOM | FAST,
     keys=[key_at(1, RW | UPDATE, "UPDATE instead of INSERT because of the optional trimming feature")],
     complexity="O(1), and O(M) for M entries that are trimmed", tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
-    whole(xtrim), b"XTRIM", "Removes the oldest entries of a stream, beyond a length or below an ID; returns how many.",
-    arity=-4, flags=WRITE, keys=[key_at(1, RW | DELETE)], complexity="O(M), M: entries removed; whole nodes go at once",
+    whole(xtrim), b"XTRIM",
+    "Trims the oldest entries of a stream, to a maximum length or a minimum ID; returns how many were removed.",
+    arity=-4, flags=WRITE, keys=[key_at(1, RW | DELETE)], complexity="O(M), M: entries removed; whole nodes are removed in one step",
     tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
-    whole(xsetid), b"XSETID", "Sets the last ID of a stream and its counts; for replication and copies.",
+    whole(xsetid), b"XSETID", "Sets the last ID and the counters of a stream; used for replication and copying.",
     arity=-3, flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(

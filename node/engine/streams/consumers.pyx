@@ -168,7 +168,7 @@ OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 container(b"XGROUP", group="stream", since="5.0.0", summary="Commands that change consumer groups.")
 
 compiled(
-    whole(create), b"XGROUP|CREATE", "Adds a group of consumers to a stream.",
+    whole(create), b"XGROUP|CREATE", "Adds a consumer group to a stream.",
     arity=-5, since="5.0.0", flags=WRITE | DENYOOM, keys=[key_at(2, RW | INSERT)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(
@@ -176,18 +176,18 @@ compiled(
     arity=-5, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | UPDATE)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(
-    whole(destroy), b"XGROUP|DESTROY", "Removes a consumer group; returns whether there was one.",
+    whole(destroy), b"XGROUP|DESTROY", "Removes a consumer group; returns whether it existed.",
     arity=4, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | DELETE)], complexity="O(N), N: entries pending in the group",
     **OF_STREAMS,
 )
 compiled(
-    whole(createconsumer), b"XGROUP|CREATECONSUMER", "Creates a consumer in a group; returns whether it was not there.",
+    whole(createconsumer), b"XGROUP|CREATECONSUMER", "Creates a consumer in a group; returns whether it is new.",
     arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(2, RW | INSERT)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(
     whole(delconsumer), b"XGROUP|DELCONSUMER",
     "Removes a consumer from a group; returns how many entries were pending for it.",
-    arity=5, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | DELETE)], complexity="O(M log N), M: entries pending for it",
+    arity=5, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | DELETE)], complexity="O(M log N), M: entries pending for the consumer",
     **OF_STREAMS,
 )
 
@@ -201,7 +201,7 @@ def help_(_call, _argv):
         "XGROUP",
         (
             "CREATE <key> <groupname> <id|$> [option]",
-            "    Create a consumer group that begins behind an ID. Options are:",
+            "    Create a consumer group that starts reading after an ID. Options are:",
             "    * MKSTREAM",
             "      Create an empty stream when the key does not exist.",
             "    * ENTRIESREAD entries_read",
@@ -213,6 +213,6 @@ def help_(_call, _argv):
             "DESTROY <key> <groupname>",
             "    Remove a group.",
             "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
-            "    Set where a group is, and how many entries it has read.",
+            "    Set a group's last delivered ID, and how many entries it has read.",
         ),
     )

@@ -180,17 +180,17 @@ cdef int xackdel(Request request) noexcept nogil:
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 
 compiled(
-    whole(xdel), b"XDEL", "Removes entries from a stream by their IDs; returns how many there were.",
+    whole(xdel), b"XDEL", "Removes entries from a stream by their IDs; returns how many were removed.",
     arity=-3, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )
 compiled(
-    whole(xdelex), b"XDELEX", "Removes entries from a stream, and says what becomes of groups that refer to them.",
+    whole(xdelex), b"XDELEX", "Removes entries from a stream, with a choice of how to handle references from consumer groups.",
     arity=-5, since="8.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)],
-    complexity="O(M G log N), M: IDs given, G: groups that are asked", **OF_STREAMS,
+    complexity="O(M G log N), M: IDs given, G: groups checked", **OF_STREAMS,
 )
 compiled(
-    whole(xackdel), b"XACKDEL", "Removes entries from those pending in a group, and from the stream.",
+    whole(xackdel), b"XACKDEL", "Acknowledges entries in a group and removes them from the stream.",
     arity=-6, since="8.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE | DELETE)],
-    complexity="O(M G log N), M: IDs given, G: groups that are asked", **OF_STREAMS,
+    complexity="O(M G log N), M: IDs given, G: groups checked", **OF_STREAMS,
 )

@@ -313,10 +313,10 @@ cdef int consumers(Request request) noexcept nogil:
 
 OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0", "keys": [key_at(2, RO | ACCESS)]}
 
-container(b"XINFO", group="stream", since="5.0.0", summary="Commands that look inside of streams.")
+container(b"XINFO", group="stream", since="5.0.0", summary="Commands that inspect streams.")
 
 compiled(
-    whole(stream_), b"XINFO|STREAM", "Returns what is known of a stream; with FULL entries, groups and consumers, too.",
+    whole(stream_), b"XINFO|STREAM", "Describes a stream; FULL adds its entries, groups and consumers.",
     arity=-3, flags=READONLY, complexity="O(1)", **OF_STREAMS,
 )
 compiled(
@@ -342,6 +342,6 @@ def help_(_call, _argv):
             "GROUPS <key>",
             "    Return the consumer groups of a stream.",
             "STREAM <key> [FULL [COUNT <count>]]",
-            "    Return what is known of a stream.",
+            "    Describe a stream.",
         ),
     )

@@ -127,11 +127,11 @@ cdef int xidmprecord(Request request) noexcept nogil:
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 
 compiled(
-    whole(xcfgset), b"XCFGSET", "Sets for how long, and how many IDs of a producer a stream keeps.",
-    arity=-2, since="8.6.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(N), N: IDs that it kept",
+    whole(xcfgset), b"XCFGSET", "Sets how many idempotency IDs a stream keeps per producer, and for how long.",
+    arity=-2, since="8.6.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(N), N: IDs kept so far",
     **OF_STREAMS,
 )
 compiled(
-    whole(xidmprecord), b"XIDMPRECORD", "Notes the ID that a producer gave an entry; for files and copies.",
+    whole(xidmprecord), b"XIDMPRECORD", "Records a producer's idempotency ID for an entry; used for persistence and copying.",
     arity=5, since="8.6.2", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(log N)", **OF_STREAMS,
 )

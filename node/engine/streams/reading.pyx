@@ -480,13 +480,13 @@ OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0"}
 STREAMS = Range(-1, 1, 2)
 
 compiled(
-    whole(xread), b"XREAD", "Returns the entries of streams behind given IDs; waits for one when there is none and BLOCK is said.",
+    whole(xread), b"XREAD", "Returns the entries of streams after the given IDs; with BLOCK, waits if there are none.",
     arity=-4, flags=READONLY | BLOCKING, keys=[KeySpec(RO | ACCESS, Keyword(b"STREAMS", 1), STREAMS)],
     complexity="O(K log N + M), K: streams, M: entries returned", **OF_STREAMS,
 )
 compiled(
     whole(xreadgroup), b"XREADGROUP",
-    "Returns entries that nobody in a group got yet and makes them pending, or those pending already.",
+    "Returns entries not yet delivered to a group and marks them pending, or returns the consumer's pending entries.",
     arity=-7, flags=WRITE | BLOCKING, keys=[KeySpec(RO | ACCESS, Keyword(b"STREAMS", 4), STREAMS)], takes=b"group:",
     complexity="O(K log N + M), K: streams, M: entries returned", **OF_STREAMS,
 )

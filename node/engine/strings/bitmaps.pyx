@@ -475,11 +475,11 @@ cdef int bitfield_ro(Request request) noexcept nogil:
 OF_BITMAPS = {"group": "bitmap", "categories": ["bitmap"]}
 
 compiled(
-    whole(setbit), b"SETBIT", "Sets or clears a bit of a string and returns what it was; creates the key when there is none.",
+    whole(setbit), b"SETBIT", "Sets or clears a bit of a string and returns its old value; creates the key if needed.",
     arity=4, since="2.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | ACCESS | UPDATE)], complexity="O(1)", **OF_BITMAPS,
 )
 compiled(
-    whole(getbit), b"GETBIT", "Returns a bit of a string, 0 behind its end.",
+    whole(getbit), b"GETBIT", "Returns a bit of a string, or 0 past its end.",
     arity=3, since="2.2.0", flags=READONLY | FAST, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_BITMAPS,
 )
 compiled(
@@ -487,7 +487,7 @@ compiled(
     arity=-2, since="2.6.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(N)", **OF_BITMAPS,
 )
 compiled(
-    whole(bitpos), b"BITPOS", "Returns where the first set, or the first clear, bit of a string is, or of a part of it.",
+    whole(bitpos), b"BITPOS", "Returns the position of the first set or clear bit in a string, or in a range of it.",
     arity=-3, since="2.8.7", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(N)", **OF_BITMAPS,
 )
 compiled(

@@ -331,7 +331,7 @@ compiled(
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_STRINGS,
 )
 compiled(
-    whole(set_), b"SET", "Sets the string value of a key, ignoring its type, and creates the key when there is none.",
+    whole(set_), b"SET", "Sets a key to a string, replacing a value of any type; creates the key if needed.",
     arity=-3, since="1.0.0", flags=WRITE | DENYOOM,
     keys=[key_at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS, "RW and ACCESS due to the optional `GET` argument")],
     complexity="O(1)", **OF_STRINGS,
@@ -352,7 +352,7 @@ compiled(
     deprecated_since="2.6.12", replaced_by="`SET` with the `PX` argument", **OF_STRINGS,
 )
 compiled(
-    whole(getset), b"GETSET", "Sets the string value of a key and returns the one it had.",
+    whole(getset), b"GETSET", "Sets the string value of a key and returns the old value.",
     arity=3, since="1.0.0", deprecated_since="6.2.0", replaced_by="`SET` with the `!GET` argument", **COUNTS,
 )
 compiled(
@@ -365,7 +365,7 @@ compiled(
     keys=[key_at(1, RW | ACCESS | UPDATE, "RW and UPDATE because it changes the TTL")], complexity="O(1)", **OF_STRINGS,
 )
 compiled(
-    whole(delex), b"DELEX", "Removes a key, if its string value or the digest of that is as told.",
+    whole(delex), b"DELEX", "Removes a key if its string value, or the value's digest, meets a condition.",
     arity=-2, since="8.4.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE | VARIABLE_FLAGS)],
     complexity="O(1), O(N) with a digest, N: bytes of the string", **OF_STRINGS,
 )

@@ -735,29 +735,29 @@ cdef int pfselftest(Request request) noexcept nogil:
 OF_HYPERLOGLOGS = {"group": "hyperloglog", "categories": ["hyperloglog"], "since": "2.8.9"}
 
 compiled(
-    whole(pfadd), b"PFADD", "Adds elements to a HyperLogLog and returns whether its estimate may be another one now.",
+    whole(pfadd), b"PFADD", "Adds elements to a HyperLogLog; returns whether its estimate may have changed.",
     arity=-2, flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)], complexity="O(N), N: elements",
     **OF_HYPERLOGLOGS,
 )
 compiled(
     whole(pfcount), b"PFCOUNT",
-    "Returns how many different elements were added to a HyperLogLog, or to several together, about.",
+    "Estimates how many distinct elements were added to a HyperLogLog, or to the union of several.",
     arity=-2, flags=READONLY | MAY_REPLICATE,
     keys=[keys(1, RW | ACCESS, notes="RW because it may change the internal representation of the key, and propagate to replicas")],
     complexity="O(N), N: keys",
     **OF_HYPERLOGLOGS,
 )
 compiled(
-    whole(pfmerge), b"PFMERGE", "Adds what was added to several HyperLogLogs to one, which is created when there is none.",
+    whole(pfmerge), b"PFMERGE", "Merges several HyperLogLogs into a destination key, which is created if needed.",
     arity=-2, flags=WRITE | DENYOOM, keys=[key_at(1, RW | ACCESS | INSERT), keys(2, RO | ACCESS)],
     complexity="O(N), N: keys", **OF_HYPERLOGLOGS,
 )
 compiled(
-    whole(pfdebug), b"PFDEBUG", "Returns the registers or the encoding of a HyperLogLog, or makes it dense.",
+    whole(pfdebug), b"PFDEBUG", "Returns the registers or the encoding of a HyperLogLog, or converts it to the dense encoding.",
     arity=3, flags=WRITE | DENYOOM | ADMIN, keys=[key_at(2, RW | ACCESS)], complexity="N/A", **OF_HYPERLOGLOGS,
 )
 compiled(
     whole(pfselftest), b"PFSELFTEST",
-    "Tests HyperLogLogs: registers keep their values, both forms agree, estimates are near the truth.",
+    "Tests HyperLogLogs: registers keep their values, both encodings agree, and estimates are accurate enough.",
     arity=1, flags=ADMIN, keys=[], complexity="N/A", **OF_HYPERLOGLOGS,
 )

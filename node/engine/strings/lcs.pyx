@@ -227,7 +227,7 @@ cdef int lcs(Request request) noexcept nogil:
 
 
 compiled(
-    whole(lcs), b"LCS", "Returns the longest common subsequence of two strings, its length, or where its parts are.",
+    whole(lcs), b"LCS", "Returns the longest common subsequence of two strings, its length, or the positions of its matches.",
     arity=-3, group="string", since="7.0.0", flags=READONLY, keys=[keys(1, RO | ACCESS, last=1)],
     complexity="O(N*M), N, M: bytes of the strings", categories=["string"],
 )

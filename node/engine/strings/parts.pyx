@@ -88,19 +88,19 @@ RANGE_COMPLEXITY = (
 )
 
 compiled(
-    whole(append), b"APPEND", "Appends a string to the value of a key and returns the length; creates the key when there is none.",
+    whole(append), b"APPEND", "Appends a string to the value of a key and returns the new length; creates the key if needed.",
     arity=3, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)],
     complexity="O(M) amortised, M: bytes added",
     **OF_STRINGS,
 )
 compiled(
-    whole(setrange), b"SETRANGE", "Overwrites a part of a string from an offset on, with zero bytes before it where it was shorter.",
+    whole(setrange), b"SETRANGE", "Overwrites part of a string, starting at an offset; pads a shorter string with zero bytes.",
     arity=4, since="2.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)],
-    complexity="O(M), M: bytes written, or by which the string grows",
+    complexity="O(M), M: bytes written or added",
     **OF_STRINGS,
 )
 compiled(
-    whole(getrange), b"GETRANGE", "Returns the part of a string between two offsets, both included, negative ones from its end.",
+    whole(getrange), b"GETRANGE", "Returns the part of a string between two offsets, inclusive; negative offsets count from the end.",
     arity=4, since="2.4.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity=RANGE_COMPLEXITY, **OF_STRINGS,
 )
 compiled(
@@ -109,6 +109,6 @@ compiled(
     deprecated_since="2.0.0", replaced_by="`GETRANGE`", **OF_STRINGS,
 )
 compiled(
-    whole(strlen), b"STRLEN", "Returns the length in bytes of the string value of a key, 0 when there is none.",
+    whole(strlen), b"STRLEN", "Returns the length in bytes of the string value of a key, or 0 if the key is missing.",
     arity=2, since="2.2.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_STRINGS,
 )

@@ -109,7 +109,7 @@ cdef int msetex(Request request) noexcept nogil:
 _OF_STRINGS = {"group": "string", "categories": ["string"]}
 
 compiled(
-    whole(mget), b"MGET", "Returns the string values of several keys; null for a key that has none.",
+    whole(mget), b"MGET", "Returns the string values of several keys; null for a key that holds no string.",
     arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO | ACCESS)],
     complexity="O(N), N: keys", tips=["request_policy:multi_shard"], **_OF_STRINGS,
 )

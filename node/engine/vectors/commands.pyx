@@ -257,16 +257,16 @@ OF_VECTORS = {"group": "module", "categories": []}
 READS = [key_at(1, RO | ACCESS)]
 
 compiled(
-    whole(vadd), b"VADD", "Gives a member of a vector set a vector, and makes the set when there is none; returns whether it is new.",
+    whole(vadd), b"VADD", "Adds or updates a member of a vector set, creating the set if needed; returns whether the member is new.",
     arity=-5, since="8.0.0", flags=WRITE | DENYOOM | MODULE, keys=[key_at(1, RW | ACCESS | INSERT)],
     complexity="O(log N), N: members", **OF_VECTORS,
 )
 compiled(
-    whole(vrem), b"VREM", "Removes a member from a vector set; returns whether there was one.",
+    whole(vrem), b"VREM", "Removes a member from a vector set; returns whether it existed.",
     arity=3, since="8.0.0", flags=WRITE | MODULE, keys=[key_at(1, RW | DELETE)], complexity="O(log N), N: members", **OF_VECTORS,
 )
 compiled(
-    whole(vsetattr), b"VSETATTR", "Gives a member attributes in JSON, or none; returns whether there is such a member.",
+    whole(vsetattr), b"VSETATTR", "Sets or clears the JSON attributes of a member; returns whether the member exists.",
     arity=4, since="8.0.0", flags=WRITE | FAST | MODULE, keys=[key_at(1, RW | UPDATE)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
@@ -274,7 +274,7 @@ compiled(
     arity=3, since="8.0.0", flags=READONLY | FAST | MODULE, keys=READS, complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    whole(vcard), b"VCARD", "Returns how many members a vector set has, 0 when there is none.",
+    whole(vcard), b"VCARD", "Returns how many members a vector set has, or 0 if the key is missing.",
     arity=2, since="8.0.0", flags=READONLY | FAST | MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
@@ -286,6 +286,6 @@ compiled(
     arity=3, since="8.2.0", flags=READONLY | MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    whole(vemb), b"VEMB", "Returns the vector of a member, as far as it is still known, or as it is stored.",
+    whole(vemb), b"VEMB", "Returns the approximate vector of a member, or its raw stored form.",
     arity=-3, since="8.0.0", flags=READONLY | FAST | MODULE, keys=READS, complexity="O(D), D: dimensions", **OF_VECTORS,
 )

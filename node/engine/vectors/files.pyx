@@ -225,14 +225,14 @@ cdef inline bint _number(Input* data, uint64_t* number) noexcept nogil:
         return True
     if not read_length(data, &letter):
         return False
-    return read_length(data, number) if letter == NUMBER else refuse(data, b"no number where one is expected")
+    return read_length(data, number) if letter == NUMBER else refuse(data, b"a vector set with a missing number")
 
 
 cdef inline bint _string(Input* data, Buffer* room, Text* text) noexcept nogil:
     cdef uint64_t letter
     if not read_length(data, &letter):
         return False
-    return read_string(data, room, text) if letter == STRING_LETTER else refuse(data, b"no string where one is expected")
+    return read_string(data, room, text) if letter == STRING_LETTER else refuse(data, b"a vector set with a missing string")
 
 
 cdef bint _skip(Input* data) noexcept nogil:
@@ -249,7 +249,7 @@ cdef bint _skip(Input* data) noexcept nogil:
             if not skip_strings(data, 1):
                 return False
         elif letter != NUMBER:
-            return refuse(data, b"something else than numbers and strings in a vector set")
+            return refuse(data, b"a vector set with data other than numbers and strings")
         elif not read_length(data, &number):
             return False
 
@@ -266,10 +266,10 @@ cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
     if not _number(data, &given):
         return False
     if not left <= given <= DIMENSIONS_MAX or given * left > MATRIX_MAX:
-        return refuse(data, b"a vector set that reduces vectors to more dimensions than they have")
+        return refuse(data, b"a vector set with invalid projection dimensions")
     memset(&room, 0, sizeof(Buffer))
     if _string(data, &room, &text) and text.size != given * left * sizeof(float):
-        refuse(data, b"a vector set with a matrix of another size")
+        refuse(data, b"a vector set with a projection matrix of the wrong size")
     if data.wrong == NULL:
         set.given_dimensions = <uint32_t> given
         matrix = <float*> allocate(text.size)
@@ -295,9 +295,9 @@ cdef bint _read_head(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
     if not links:
         links = LINKS_USUAL
     if not 0 < dimensions <= DIMENSIONS_MAX or shape & 0xFF > BITS or not 1 < links <= LINKS_MAX:
-        return refuse(data, b"a vector set of a kind that there is not")
+        return refuse(data, b"a vector set with invalid parameters")
     if not 0 < draft.count <= bytes // LEAST_BYTES:
-        return refuse(data, b"a vector set that has not as many members as it says")
+        return refuse(data, b"a vector set with a wrong member count")
     draft.has_attributes = more & HAS_ATTRIBUTES != 0
     draft.set = new_vector_set(<int> (shape & 0xFF), <uint32_t> dimensions, 0, <uint32_t> links)
     draft.ids = <uint64_t*> allocate(draft.count * sizeof(uint64_t))
@@ -317,14 +317,14 @@ cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil
     if not _string(data, &draft.vector, &vector) or not _number(data, &numbers):
         return False
     if vector.size != set.graph.vector_bytes or numbers < LEAST_NUMBERS:
-        return refuse(data, b"a vector set with a vector of another size")
+        return refuse(data, b"a vector set with a vector of the wrong size")
     if not _number(data, &draft.ids[place]) or not _number(data, &level):
         return False
     for _ in range(numbers - 2):
         if not _number(data, &ignored):
             return False
     if find_member(set, name.start, name.size) != NULL or not draft.ids[place] or level & 0xFF > LEVEL_MAX:
-        return refuse(data, b"a vector set with a member that is there twice, or makes no sense")
+        return refuse(data, b"a vector set with a duplicate or invalid member")
     member = new_member(set, name.start, name.size, place)
     set.attribute_count += attributes.size > 0
     point.vector, point.peak = vector.start, 0
@@ -391,14 +391,14 @@ cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint
     if not _number(data, &count) or not _number(data, &id):
         return False
     if count + 2 >= numbers[0]:
-        return refuse(data, b"a vector set with fewer links than it says")
+        return refuse(data, b"a vector set with missing links")
     numbers[0] -= count + 2
     for at in range(count):
         if not _number(data, &id):
             return False
         other = _place_of(draft, id)
         if other == NOBODY or other == place or (layer and node_at(graph, other).level < layer):
-            return refuse(data, b"a vector set with a link to nobody")
+            return refuse(data, b"a vector set with an invalid link")
         if at < room:
             links[at] = other
         mixed = draft.secret ^ (<uint64_t> min(place, other) << 32 | max(place, other)) ^ <uint64_t> layer << 58
@@ -431,7 +431,7 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t place) noexcept nogil:
         if shape >> VERSION_SHIFT & 0xFF:
             numbers -= 1
             if not numbers or not _number(data, &ignored):
-                return refuse(data, b"a vector set with fewer links than it says")
+                return refuse(data, b"a vector set with missing links")
     if not _number(data, &shape):
         return False
     memcpy(&node.length, &shape, 4)
@@ -452,7 +452,7 @@ cdef bint _pass_member(Input* data, Draft* draft, uint32_t nth) noexcept nogil:
     if draft.phase == MEMBERS:
         return _read_member(data, draft, nth)
     if draft.phase == IDS:
-        return _index_id(draft, nth) or refuse(data, b"a vector set with an ID that is there twice")
+        return _index_id(draft, nth) or refuse(data, b"a vector set with a duplicate ID")
     if draft.phase == LINKS:
         if not _read_links(&draft.members, draft, draft.first if nth == 0 else 0 if nth == draft.first else nth):
             data.wrong = draft.members.wrong
@@ -469,13 +469,13 @@ cdef bint _end_pass(Input* data, Draft* draft) noexcept nogil:
         if not read_length(data, &letter):
             return False
         if letter != END:
-            return refuse(data, b"a vector set with something behind its members")
+            return refuse(data, b"a vector set with extra data after its members")
         move_node(&draft.set.graph, draft.first, 0)
         draft.ids[0], draft.ids[draft.first] = draft.ids[draft.first], draft.ids[0]
         draft.set.graph.top = node_at(&draft.set.graph, 0).level
         _open_index(draft)
     elif draft.phase == LINKS and draft.balance:
-        return refuse(data, b"a vector set with a link in one direction")
+        return refuse(data, b"a vector set with a one-way link")
     draft.phase, draft.done = DONE if draft.phase == LINKS and not draft.is_cut else draft.phase + 1, 0
     return True
 

@@ -224,15 +224,15 @@ OF_VECTORS = {"group": "module", "categories": []}
 READS = [key_at(1, RO | ACCESS)]
 
 compiled(
-    whole(vinfo), b"VINFO", "Returns how a vector set is made, and how many members it has.",
+    whole(vinfo), b"VINFO", "Returns the parameters of a vector set, and how many members it has.",
     arity=2, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    whole(vlinks), b"VLINKS", "Returns whom a member is linked with in each layer of the graph, the highest first.",
+    whole(vlinks), b"VLINKS", "Returns a member's neighbours in each layer of the graph, highest layer first.",
     arity=-3, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=READS, complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    whole(vrandmember), b"VRANDMEMBER", "Returns random members of a vector set: different ones, or with a negative count any.",
+    whole(vrandmember), b"VRANDMEMBER", "Returns random members of a vector set; they are distinct unless the count is negative.",
     arity=-2, since="8.0.0", flags=READONLY | Flag.MODULE, keys=READS, complexity="O(M), M: members returned",
     **OF_VECTORS,
 )

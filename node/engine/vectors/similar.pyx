@@ -350,7 +350,7 @@ def begun_search(list words not None):
 
 
 compiled(
-    whole(vsim), b"VSIM", "Returns the members of a vector set that are most like a vector, or another member.",
+    whole(vsim), b"VSIM", "Returns the members of a vector set that are most similar to a vector or to another member.",
     arity=-4, since="8.0.0", flags=READONLY | Flag.MODULE, keys=[key_at(1, RO | ACCESS)], group="module", categories=[],
     complexity="O(log N), N: members", waits=True,
 )

@@ -378,12 +378,12 @@ cdef int zintercard(Request request) noexcept nogil:
 OF_ZSETS = {"group": "sorted-set", "categories": ["sortedset"]}
 READS = {"flags": READONLY, "keys": [counted_keys(1, RO | ACCESS)], **OF_ZSETS}
 STORES = {"flags": WRITE | DENYOOM, "keys": [key_at(1, OW | UPDATE), counted_keys(2, RO | ACCESS)], **OF_ZSETS}
-UNION = "O(N + M log M), N: members of all sets, M: of the result"
-INTERSECTION = "O(N K + M log M), N: members of the smallest of K sets, M: of the result"
-DIFFERENCE = "O(N K + M log M), N: members of the first of K sets, M: of the result"
+UNION = "O(N + M log M), N: members of all sets, M: members of the result"
+INTERSECTION = "O(N K + M log M), N: members of the smallest of K sets, M: members of the result"
+DIFFERENCE = "O(N K + M log M), N: members of the first of K sets, M: members of the result"
 
 compiled(
-    whole(zunion), b"ZUNION", "Returns the members of any of several sorted sets, with their scores added up.",
+    whole(zunion), b"ZUNION", "Returns the union of several sorted sets, with each member's scores added up.",
     arity=-3, since="6.2.0", complexity=UNION, **READS,
 )
 compiled(
@@ -402,11 +402,11 @@ compiled(
 )
 compiled(
     whole(zintercard), b"ZINTERCARD",
-    "Returns how many members several sorted sets have in common, or that they are as many as a limit.",
+    "Counts the members that several sorted sets have in common, up to an optional limit.",
     arity=-3, since="7.0.0", complexity="O(N K), N: members of the smallest of K sets", **READS,
 )
 compiled(
-    whole(zdiff), b"ZDIFF", "Returns the members of the first of several sorted sets that none of the others has.",
+    whole(zdiff), b"ZDIFF", "Returns the members of the first sorted set that are in none of the others.",
     arity=-3, since="6.2.0", complexity=DIFFERENCE, **READS,
 )
 compiled(

@@ -559,22 +559,22 @@ READS = [key_at(1, RO | ACCESS)]
 TAKES = RW | ACCESS | DELETE
 
 compiled(
-    whole(zadd), b"ZADD", "Adds members with scores to a sorted set, or changes the scores of those that are there.",
+    whole(zadd), b"ZADD", "Adds members with scores to a sorted set, or updates the scores of existing members.",
     arity=-4, since="1.2.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
     complexity="O(M log N), M: members given", **OF_ZSETS,
 )
 compiled(
-    whole(zincrby), b"ZINCRBY", "Adds to the score of a member of a sorted set; one that is not there has 0.",
+    whole(zincrby), b"ZINCRBY", "Adds to the score of a member of a sorted set; a missing member starts at 0.",
     arity=4, since="1.2.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | ACCESS | UPDATE)],
     complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(zrem), b"ZREM", "Removes members from a sorted set; returns how many there were.",
+    whole(zrem), b"ZREM", "Removes members from a sorted set; returns how many were removed.",
     arity=-3, since="1.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)],
     complexity="O(M log N), M: members given", **OF_ZSETS,
 )
 compiled(
-    whole(zcard), b"ZCARD", "Returns how many members a sorted set has, 0 when there is none.",
+    whole(zcard), b"ZCARD", "Returns how many members a sorted set has, or 0 if the key is missing.",
     arity=2, since="1.2.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_ZSETS,
 )
 compiled(
@@ -582,54 +582,57 @@ compiled(
     arity=3, since="1.2.0", flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ZSETS,
 )
 compiled(
-    whole(zmscore), b"ZMSCORE", "Returns the scores of members of a sorted set; null for one that is not there.",
+    whole(zmscore), b"ZMSCORE", "Returns the scores of members of a sorted set; null for a missing member.",
     arity=-3, since="6.2.0", flags=READONLY | FAST, keys=READS, complexity="O(M), M: members given", **OF_ZSETS,
 )
 compiled(
-    whole(zrank), b"ZRANK", "Returns how many members of a sorted set come before one, by score.",
+    whole(zrank), b"ZRANK", "Returns the rank of a member in a sorted set, counted from the lowest score.",
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(zrevrank), b"ZREVRANK", "Returns how many members of a sorted set come after one, by score.",
+    whole(zrevrank), b"ZREVRANK", "Returns the rank of a member in a sorted set, counted from the highest score.",
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(zrandmember), b"ZRANDMEMBER", "Returns random members of a sorted set: different ones, or with a negative count any.",
+    whole(zrandmember), b"ZRANDMEMBER", "Returns random members of a sorted set; they are distinct unless the count is negative.",
     arity=-2, since="6.2.0", flags=READONLY, keys=READS, complexity="O(M), M: members returned",
     tips=["nondeterministic_output"], **OF_ZSETS,
 )
 compiled(
-    whole(zscan), b"ZSCAN", "Returns some of the members of a sorted set, with their scores if wanted, and the cursor to go on with.",
-    arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) a call, O(N) for all of them together",
+    whole(zscan), b"ZSCAN", "Returns a batch of a sorted set's members, optionally with scores, and the cursor for the next call.",
+    arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",
     tips=["nondeterministic_output"], **OF_ZSETS,
 )
 compiled(
-    whole(zpopmin), b"ZPOPMIN", "Removes and returns the members of a sorted set with the least scores.",
+    whole(zpopmin), b"ZPOPMIN", "Removes and returns the members of a sorted set with the lowest scores.",
     arity=-2, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)],
     complexity="O(M log N), M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(zpopmax), b"ZPOPMAX", "Removes and returns the members of a sorted set with the greatest scores.",
+    whole(zpopmax), b"ZPOPMAX", "Removes and returns the members of a sorted set with the highest scores.",
     arity=-2, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)],
     complexity="O(M log N), M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(zmpop), b"ZMPOP", "Removes and returns members from an end of the first of several sorted sets that exists.",
+    whole(zmpop), b"ZMPOP", "Removes and returns members from either end of the first non-empty sorted set.",
     arity=-4, since="7.0.0", flags=WRITE, keys=[counted_keys(1, TAKES)],
     complexity="O(K) + O(M log N), K: keys given, M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(bzmpop), b"BZMPOP", "Removes and returns members from an end of the first sorted set that exists, and waits for one.",
+    whole(bzmpop), b"BZMPOP",
+    "Removes and returns members from either end of the first non-empty sorted set; blocks while all are empty.",
     arity=-5, since="7.0.0", flags=WRITE | BLOCKING, keys=[counted_keys(2, TAKES)], takes=b"zset",
     complexity="O(K) + O(M log N), K: keys given, M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(bzpopmin), b"BZPOPMIN", "Removes and returns the least member of the first sorted set that exists, and waits for one.",
+    whole(bzpopmin), b"BZPOPMIN",
+    "Removes and returns the lowest-scoring member of the first non-empty sorted set; blocks while all are empty.",
     arity=-3, since="5.0.0", flags=WRITE | BLOCKING | FAST, keys=[keys(1, TAKES, last=-2)], takes=b"zset",
     complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(bzpopmax), b"BZPOPMAX", "Removes and returns the greatest member of the first sorted set that exists, and waits for one.",
+    whole(bzpopmax), b"BZPOPMAX",
+    "Removes and returns the highest-scoring member of the first non-empty sorted set; blocks while all are empty.",
     arity=-3, since="5.0.0", flags=WRITE | BLOCKING | FAST, keys=[keys(1, TAKES, last=-2)], takes=b"zset",
     complexity="O(log N)", **OF_ZSETS,
 )

@@ -206,7 +206,7 @@ cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limi
         append(&value.name, &entry, sizeof(Entry))
         fill_in(&filling, entry.record)
     if not end_filling(&filling):
-        return refuse(data, b"a member twice")
+        return refuse(data, b"a duplicate member")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if members.form != ONE_BY_ONE else members.count - members.number

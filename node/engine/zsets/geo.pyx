@@ -183,15 +183,15 @@ READS = {"flags": READONLY, "keys": [key_at(1, RO | ACCESS)], **OF_GEO}
 
 compiled(
     whole(geoadd), b"GEOADD",
-    "Adds members with their places to a geospatial index, or changes the places of those that are there.",
+    "Adds members with their coordinates to a geospatial index, or updates the coordinates of existing members.",
     arity=-5, flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: members given", **OF_GEO,
 )
 compiled(
-    whole(geodist), b"GEODIST", "Returns how far two places of a geospatial index are apart.",
+    whole(geodist), b"GEODIST", "Returns how far apart two members of a geospatial index are.",
     arity=-4, complexity="O(1)", **READS,
 )
 compiled(
-    whole(geohash), b"GEOHASH", "Returns the places of members of a geospatial index as geohashes of 11 characters.",
+    whole(geohash), b"GEOHASH", "Returns the positions of members of a geospatial index as geohashes of 11 characters.",
     arity=-2, complexity="O(M), M: members given", **READS,
 )
 compiled(

@@ -429,25 +429,25 @@ compiled(
     arity=-8, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, OW | UPDATE), key_at(2, RO | ACCESS)], **OF_GEO,
 )
 compiled(
-    whole(georadius), b"GEORADIUS", "Returns or stores the members of a geospatial index within a circle around a place.",
+    whole(georadius), b"GEORADIUS", "Returns or stores the members of a geospatial index within a radius of a point.",
     arity=-6, since="3.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RO | ACCESS), *_stored_at(6)],
     find_keys=_keys_with_targets(6), deprecated_since="6.2.0",
     replaced_by="`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument", **OF_GEO,
 )
 compiled(
-    whole(georadius_ro), b"GEORADIUS_RO", "Returns the members of a geospatial index within a circle around a place.",
+    whole(georadius_ro), b"GEORADIUS_RO", "Returns the members of a geospatial index within a radius of a point.",
     arity=-6, since="3.2.10", deprecated_since="6.2.0", replaced_by="`GEOSEARCH` with the `BYRADIUS` argument", **READS,
 )
 compiled(
     whole(georadiusbymember), b"GEORADIUSBYMEMBER",
-    "Returns or stores the members of a geospatial index within a circle around one of them.",
+    "Returns or stores the members of a geospatial index within a radius of a given member.",
     arity=-5, since="3.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RO | ACCESS), *_stored_at(5)],
     find_keys=_keys_with_targets(5), deprecated_since="6.2.0",
     replaced_by="`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments", **OF_GEO,
 )
 compiled(
     whole(georadiusbymember_ro), b"GEORADIUSBYMEMBER_RO",
-    "Returns the members of a geospatial index within a circle around one of them.",
+    "Returns the members of a geospatial index within a radius of a given member.",
     arity=-5, since="3.2.10", deprecated_since="6.2.0",
     replaced_by="`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments", **READS,
 )

@@ -294,11 +294,11 @@ COUNTS = {"flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], "complexit
 REMOVES = {"flags": WRITE, "keys": [key_at(1, RW | DELETE)], "complexity": "O(log N + M), M: members removed", **OF_ZSETS}
 
 compiled(
-    whole(zrange), b"ZRANGE", "Returns the members of a sorted set in a range of ranks, scores or members.",
+    whole(zrange), b"ZRANGE", "Returns the members of a sorted set in a range by rank, score or lexicographical order.",
     arity=-4, since="1.2.0", **READS,
 )
 compiled(
-    whole(zrevrange), b"ZREVRANGE", "Returns the members of a sorted set in a range of ranks, counted from the greatest score.",
+    whole(zrevrange), b"ZREVRANGE", "Returns the members of a sorted set in a range of ranks, counted from the highest score.",
     arity=-4, since="1.2.0", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` argument", **READS,
 )
 compiled(
@@ -307,21 +307,21 @@ compiled(
 )
 compiled(
     whole(zrevrangebyscore), b"ZREVRANGEBYSCORE",
-    "Returns the members of a sorted set in a range of scores, the greatest first.",
+    "Returns the members of a sorted set in a range of scores, highest first.",
     arity=-4, since="2.2.0", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` and `BYSCORE` arguments", **READS,
 )
 compiled(
-    whole(zrangebylex), b"ZRANGEBYLEX", "Returns the members of a sorted set of one score in a range of members.",
+    whole(zrangebylex), b"ZRANGEBYLEX", "Returns the members of a sorted set in a lexicographical range; all scores must be equal.",
     arity=-4, since="2.8.9", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `BYLEX` argument", **READS,
 )
 compiled(
     whole(zrevrangebylex), b"ZREVRANGEBYLEX",
-    "Returns the members of a sorted set of one score in a range of members, the last first.",
+    "Returns the members of a sorted set in a lexicographical range, in reverse order; all scores must be equal.",
     arity=-4, since="2.8.9", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` and `BYLEX` arguments", **READS,
 )
 compiled(
     whole(zrangestore), b"ZRANGESTORE",
-    "Stores the members that ZRANGE would return as another sorted set; returns how many they are.",
+    "Stores what ZRANGE would return as a sorted set; returns how many members it has.",
     arity=-5, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, OW | UPDATE), key_at(2, RO | ACCESS)],
     complexity="O(log N + M), M: members stored", **OF_ZSETS,
 )
@@ -330,21 +330,21 @@ compiled(
     arity=4, since="2.0.0", **COUNTS,
 )
 compiled(
-    whole(zlexcount), b"ZLEXCOUNT", "Returns how many members of a sorted set of one score are in a range of members.",
+    whole(zlexcount), b"ZLEXCOUNT", "Counts the members of a sorted set in a lexicographical range; all scores must be equal.",
     arity=4, since="2.8.9", **COUNTS,
 )
 compiled(
     whole(zremrangebyrank), b"ZREMRANGEBYRANK",
-    "Removes the members of a sorted set in a range of ranks; returns how many there were.",
+    "Removes the members of a sorted set in a range of ranks; returns how many were removed.",
     arity=4, since="2.0.0", **REMOVES,
 )
 compiled(
     whole(zremrangebyscore), b"ZREMRANGEBYSCORE",
-    "Removes the members of a sorted set in a range of scores; returns how many there were.",
+    "Removes the members of a sorted set in a range of scores; returns how many were removed.",
     arity=4, since="1.2.0", **REMOVES,
 )
 compiled(
     whole(zremrangebylex), b"ZREMRANGEBYLEX",
-    "Removes the members of a sorted set of one score in a range of members; returns how many there were.",
+    "Removes the members of a sorted set in a lexicographical range and returns their number; all scores must be equal.",
     arity=4, since="2.8.9", **REMOVES,
 )

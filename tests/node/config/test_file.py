@@ -196,7 +196,7 @@ def test_an_error_of_no_line_is_one_line() -> None:
 def test_the_port_of_the_bus_must_exist() -> None:
     """It is 10000 above the clients', where cluster-port does not say otherwise."""
     text = b"cluster-enabled yes\nport 55536"
-    assert "port 55536'\nthe bus needs a port 10000 above this one" in report("-", stdin=text)
+    assert "port 55536'\nthe cluster bus uses this port + 10000" in report("-", stdin=text)
     assert config_of(b"cluster-enabled yes\nport 55535")[PORT] == 55535
     assert config_of(b"cluster-enabled yes\nport 65535\ncluster-port 1")[PORT] == 65535
     assert config_of(b"port 65535")[PORT] == 65535
@@ -214,8 +214,8 @@ def test_the_configuration_that_the_newest_ship_is_taken(shipped: str) -> None:
 @pytest.mark.parametrize(
     ("line", "why"),
     [
-        ("hash-seed abc", "an order of its own for SCAN"),
-        ("rdma-port 6379", "there is no RDMA here"),
+        ("hash-seed abc", "its own SCAN order"),
+        ("rdma-port 6379", "RDMA is not supported here"),
     ],
 )
 def test_what_somebody_would_rely_on_is_refused_where_it_is_not_served(line: str, why: str) -> None:
@@ -292,7 +292,7 @@ def test_rules_of_users_may_begin_with_a_hash() -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        (b"masterauth my # pass", "put the comment on a line of its own, or the value into quotes"),
+        (b"masterauth my # pass", "put the comment on its own line, or quote the value"),
         ("maxmemory “1mb”".encode(), "“ is a typographic quote"),
         ("timeout\u00a09".encode(), "U+00A0 looks like a blank"),
     ],

@@ -118,7 +118,7 @@ def test_what_comes_later_is_told_to_whoever_asks_for_it() -> None:
     assert config.unserved() == []
     config.set_many([(b"tls-session-cache-size", b"2"), (b"timeout", b"1")], is_loading=False)
     assert told == [
-        "Directive tls-session-cache-size is accepted but not served yet: "
+        "Directive tls-session-cache-size is accepted but not supported yet: "
         "Python's ssl module leaves it to OpenSSL"
     ]
     assert config.unserved() == [table.TLS_SESSION_CACHE_SIZE]

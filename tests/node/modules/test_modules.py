@@ -419,7 +419,7 @@ def test_settings_by_loadex(
         (["CONFIG", "some.other", "x"], "some.other"),
         (["CONFIG", "word", "x"], "word"),
         (["CONFIG", "some.word"], "CONFIG needs a name and a value"),
-        (["WHAT"], 'CONFIG or ARGS is wanted, not "WHAT"'),
+        (["WHAT"], 'expected CONFIG or ARGS, not "WHAT"'),
     ):
         assert client.error("MODULE", "LOADEX", path, *wrong) == NOT_LOADED
         assert why in capfd.readouterr().out.partition("failed to load: ")[2]

@@ -236,7 +236,7 @@ def test_an_error_names_the_key_and_its_type() -> None:
     twice = b"REDIS0010\x04\x01h\x02\x01f\x01v\x01f\x01w"
     with pytest.raises(RdbError) as error:
         _read([twice])
-    assert str(error.value) == f"a field twice at byte {len(twice)}, in the value of the key b'h' (hash)"
+    assert str(error.value) == f"a duplicate field at byte {len(twice)}, in the value of the key b'h' (hash)"
 
 
 @pytest.mark.parametrize(

@@ -218,7 +218,7 @@ def _sealed(body: bytes) -> bytes:
 def test_an_element_twice_is_refused() -> None:
     value = Set.from_members(_names(600), DEFAULT)
     body = dump_payload(value, compress=False)[:-10].replace(b"name:599", b"name:598")
-    with pytest.raises(RdbError, match="twice"):
+    with pytest.raises(RdbError, match="a duplicate member"):
         _run(load_slices(_sealed(body)))
 
 

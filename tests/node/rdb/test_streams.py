@@ -223,7 +223,7 @@ def test_a_stream_without_producers_has_none() -> None:
 @pytest.mark.parametrize("settings", [(0, 100), (100, 0), (86_401, 100), (100, 10_001)])
 def test_settings_for_producers_that_cannot_be_are_an_error(settings: tuple[int, int]) -> None:
     body = _three().lengths(5, 3, 5, 4, 4).lengths(0).lengths(*settings, 0, 0, 0)
-    with pytest.raises(RdbError, match="settings for producers"):
+    with pytest.raises(RdbError, match="settings for idempotent producers"):
         _load(26, body)
 
 
@@ -262,7 +262,7 @@ def _given_back(*ids: int) -> Body:
 @pytest.mark.parametrize("ids", [(3,), (BASE, BASE), (make_id(7, 3),)])
 def test_an_entry_given_back_that_cannot_be(ids: tuple[int, ...]) -> None:
     """It is not pending, told twice, or a consumer's."""
-    with pytest.raises(RdbError, match="an entry given back that is not pending"):
+    with pytest.raises(RdbError, match=r"a released \(XNACK\) entry that is not pending"):
         _load(27, _given_back(*ids).raw(bytes(_producers().out)))
 
 

@@ -102,9 +102,9 @@ def test_every_kind_of_element_is_read_from_a_file_that_comes_in_pieces() -> Non
 @pytest.mark.parametrize(
     ("body", "wrong"),
     [
-        (b"\x01\x00\x00\x09", "unknown kind of element"),
+        (b"\x01\x00\x00\x09", "element of unknown type"),
         (b"\x00\x00", "without elements"),
-        (b"\x01\x00\x81" + b"\xff" * 8 + b"\x03\x01a", "index that is too great"),
+        (b"\x01\x00\x81" + b"\xff" * 8 + b"\x03\x01a", "index out of range"),
         (b"\x02\x00\x00\x03\x01a", "3 more bytes|ends"),
     ],
 )
