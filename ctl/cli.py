@@ -38,8 +38,8 @@ CLUSTER_VERBS = {
     "add-node": "Add a node, or start a new one.",
     "remove-node": "Remove a node without losing data.",
     "set-config": "Set directives on all nodes, or on none.",
-    "rotate-password": "Change a password while clients go on.",
-    "rotate-certificates": "Change certificates while clients go on.",
+    "rotate-password": "Change a password without disrupting clients.",
+    "rotate-certificates": "Change certificates without disrupting clients.",
     "upgrade": "Upgrade node by node without downtime.",
     "backup": "Back up all shards at once into one directory.",
     "restore": "Restore a backup into a cluster of any shape.",
@@ -62,8 +62,8 @@ SENTINEL_VERBS = {
     "failover": "Promote a replica and measure the interruption.",
     "add": "Add a replica or a sentinel, or start one.",
     "remove": "Remove a replica or a sentinel.",
-    "rotate-password": "Change a password while clients go on.",
-    "rotate-certificates": "Change certificates while clients go on.",
+    "rotate-password": "Change a password without disrupting clients.",
+    "rotate-certificates": "Change certificates without disrupting clients.",
     "apply": "Run a plan that was written with --out.",
     "resume": "Finish an interrupted change.",
     "rollback": "Undo an interrupted change.",
@@ -188,7 +188,7 @@ def _meant_options(error: click.NoSuchOption) -> list[str]:
 def _tell(error: click.UsageError, *, as_json: bool) -> None:
     """Prints the error as one line and a hint, or as one JSON document."""
     path = error.ctx.command_path if error.ctx is not None else "ctl"
-    text, hint = _worded(error).rstrip("."), f"`{path} --help` lists what it takes."
+    text, hint = _worded(error).rstrip("."), f"`{path} --help` shows its usage."
     if isinstance(error, MistypedError) and error.meant:
         hint = f"Did you mean {' or '.join(f'`{each}`' for each in error.meant)}? {hint}"
     if isinstance(error, click.NoSuchOption) and (meant := _meant_options(error)):
@@ -298,18 +298,18 @@ def cli() -> None:
     """Create, watch and repair clusters of Shoal, Redis or Valkey nodes."""
 
 
-cli.add_command(LazyGroup("cluster", "A whole cluster.", "ctl.commands.", CLUSTER_VERBS))
+cli.add_command(LazyGroup("cluster", "Manage a whole cluster.", "ctl.commands.", CLUSTER_VERBS))
 cli.add_command(
-    LazyGroup("sentinel", "A primary that sentinels watch.", "ctl.commands.sentinel_", SENTINEL_VERBS)
+    LazyGroup("sentinel", "Manage a primary that sentinels watch.", "ctl.commands.sentinel_", SENTINEL_VERBS)
 )
 cli.add_command(
     LazyGroup("drill", "Rehearse failures under load, and report.", "ctl.commands.drill_", DRILL_VERBS)
 )
-cli.add_command(LazyGroup("node", "A single node.", "ctl.commands.node_", NODE_VERBS))
+cli.add_command(LazyGroup("node", "Run a single node.", "ctl.commands.node_", NODE_VERBS))
 
 
 @cli.command("version")
-@click.option("--json", "as_json", is_flag=True, help="Print JSON for machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print machine-readable JSON.")
 @click.pass_context
 def version_command(ctx: click.Context, as_json: bool) -> None:
     """Print the version."""

@@ -39,10 +39,10 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
     possible. The node gets the functions and ACL users of the others.
     """
     if replica and replica_of:
-        raise UsageError("--replica and --replica-of exclude each other", "Give one of them.")
+        raise UsageError("--replica and --replica-of are mutually exclusive", "Give only one of them.")
     terms = Terms.of(options)
     if where is None and terms.where.local is None:
-        raise UsageError("no address of a node is given", "ctl can only start nodes of a local cluster.")
+        raise UsageError("no node address given", "ctl can only start nodes of a local cluster.")
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         view = None
@@ -55,13 +55,13 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
             if (member := snapshot.member(view.myself.node_id)) is not None:
                 refuse_another_role(snapshot, member, replica_of)
                 return await build(
-                    fleet, snapshot, "add-node", f"{at} is a member of the cluster already", ()
+                    fleet, snapshot, "add-node", f"{at} is already a member of the cluster", ()
                 )
         primary = _primary_for(snapshot, at, view, replica=replica, replica_of=replica_of)
         together = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
         refuse_clash(
             {member.server for member in together.members if member.server},
-            "Add a node of the same maker, or of Shoal.",
+            "Add a node that runs the same server, or Shoal.",
         )
         looked = await inspection_of(fleet, together, count_keys=False)
         equipment = plan_equipment(looked, view.myself.node_id if view else None)
@@ -82,7 +82,7 @@ def _primary_for(
         return neediest(snapshot, at.host, zone_of(view)) if replica else None
     primary = find_one(snapshot, replica_of)
     if not primary.is_primary:
-        raise PlanError(f"{primary.name} is a replica itself", "A replica follows a primary.")
+        raise PlanError(f"{primary.name} is a replica itself", "--replica-of needs a primary.")
     if not primary.healthy:
-        raise SilentError(f"{primary.name} does not answer: {primary.reason or 'others say it failed'}")
+        raise SilentError(f"{primary.name} does not answer: {primary.reason or 'it is marked as failed'}")
     return primary

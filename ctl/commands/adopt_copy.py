@@ -27,7 +27,7 @@ from ctl.render import machine
 from ctl.render.console import say
 from ctl.render.words import plural
 
-EMPTY = "their keys were only in memory. `ctl cluster call save` writes them, before the files are copied."
+EMPTY = "their keys were only in memory. Run `ctl cluster call save` before you copy the files."
 
 
 @click.command("adopt-copy", cls=Verb, example="ctl cluster adopt-copy --dir data/staging")
@@ -71,7 +71,7 @@ def command(
     refuse_unfinished(cluster)
     if cluster.running:
         raise CtlError(
-            f"{plural(len(cluster.running), 'node')} of {directory} run",
+            f"{plural(len(cluster.running), 'node', 'is')} running in {directory}",
             "Stop them first if this is the copy; if it is the original, name the copy with --dir.",
         )
     address = run(lambda: ip_of(host)) if host else cluster.host
@@ -80,7 +80,7 @@ def command(
     made, adopted = adopt_local(cluster, address, chosen)
     told = [f"Start: ctl cluster start --dir {shlex.quote(str(made.directory))}"]
     if empty := without_data(made):
-        told.insert(0, f"{plural(len(empty), 'node')} came without data files: {EMPTY}")
+        told.insert(0, f"{plural(len(empty), 'node', 'has')} no data files: {EMPTY}")
     _tell(adopted, told, as_json=as_json)
 
 

@@ -33,5 +33,5 @@ def read_plan(path: Path) -> Change:
     except OSError as error:
         raise UsageError(f"cannot read {path}: {error.strerror}") from error
     except UnicodeDecodeError:
-        raise UsageError(f"{path} is not a plan of ctl: it is not text") from None
+        raise UsageError(f"{path} is not a ctl plan: it is not text") from None
     return parse(text)

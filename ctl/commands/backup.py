@@ -35,8 +35,8 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @click.command("backup", cls=Verb, example=EXAMPLE)
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @click.option("--from-replicas", is_flag=True, help="Read the data from replicas, not primaries.")
-@click.option("--test-restore", is_flag=True, help="Restore it into short-lived nodes, and compare.")
-@click.option("--server", metavar="CMD", help="Program of the nodes of --test-restore.  [default: Shoal]")
+@click.option("--test-restore", is_flag=True, help="Restore it into temporary nodes, and compare.")
+@click.option("--server", metavar="CMD", help="Server program for --test-restore.  [default: Shoal]")
 @keep_options
 @click.option("--every", type=seconds, metavar="TIME", help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
 @click.option(
@@ -64,8 +64,8 @@ def command(where: Path, **options: Any) -> None:
     """Back up all shards at once into one directory.
 
     DIR gets an RDB file for each shard, and a manifest with slots, offsets and checksums. It appears only
-    when the backup is complete. Nodes are asked for a snapshot as replicas ask, and nothing is written to
-    them. If slots move meanwhile, the backup is aborted. `ctl cluster restore DIR` restores it into any
+    when the backup is complete. ctl requests each snapshot as a replica would, and writes nothing to the
+    nodes. If slots move meanwhile, the backup is aborted. `ctl cluster restore DIR` restores it into any
     cluster.
 
     With --keep-…, --every or --store-with, DIR is a folder with a series of backups, each named
@@ -102,7 +102,7 @@ def _only_look(where: Path, test: RestoreTest | None, store: Store, options: Map
     """--verify and --list."""
     as_json, option = options["as_json"], "--list" if options["list_only"] else "--verify"
     if options["from_replicas"] or options["dry_run"] or options["every"] or keep_of(options):
-        raise UsageError(f"{option} takes no backup", "Leave the options for taking one out.")
+        raise UsageError(f"{option} does not take a backup", "Leave out the options for taking one.")
     html, is_folder = options["html"], options["list_only"] or is_folder_of_backups(where)
     if html is not None and is_folder:
         raise UsageError("--html shows one backup", f"Name it: ctl cluster backup --verify {where}/NAME")
@@ -139,7 +139,7 @@ def _show_sources(ask: Ask, *, as_json: bool) -> None:
 def _take_one(ask: Ask, test: RestoreTest | None, html: Path | None, *, as_json: bool) -> None:
     where, compared = ask.directory, None
     for path in remove_abandoned(where.parent):
-        say(f"ctl: removed {path}, left by a backup whose ctl was killed", err=True)
+        say(f"ctl: removed {path}, left over from a backup that was killed", err=True)
     with show.transfer_progress(quiet=as_json) as on_progress:
         manifest = run(lambda: take_backup(ask, on_progress), ends=ENDS)
         if test is not None:

@@ -44,7 +44,7 @@ def check_one(where: Path, test: RestoreTest | None, *, as_json: bool) -> Manife
         compared = _test(where, test, as_json=as_json)
     show_one(manifest, where, {"verified": True}, compared, as_json=as_json)
     if not as_json:
-        say("every file is as it was written")
+        say("all files are intact")
     return manifest
 
 

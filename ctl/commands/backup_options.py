@@ -51,7 +51,7 @@ def store_options(function: Decorated) -> Decorated:
         default="1h",
         show_default=True,
         metavar="TIME",
-        help="How long a command may take for a file.",
+        help="Time limit for each store command, per file.",
     )
     remove = _command("remove", "Command that removes $BACKUP_NAME from the store.")
     store = _command("store", "Command that puts the file $BACKUP_FILE into a store as $BACKUP_NAME.")
@@ -75,6 +75,6 @@ def store_of(options: Mapping[str, Any]) -> Store:
     store, fetch, remove = (options.get(f"{verb}_with") or "" for verb in ("store", "fetch", "remove"))
     if store and not fetch and options.get("test_restore"):
         raise UsageError(
-            "--test-restore has to get the files back from the store", "Give --fetch-with COMMAND."
+            "--test-restore needs to fetch the files from the store", "Give --fetch-with COMMAND."
         )
     return Store(store, fetch, remove, options.get("store_timeout", FILE_TIMEOUT_S))

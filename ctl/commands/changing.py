@@ -269,7 +269,7 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
     else:
         say(f"{done}{change.title}")
     if (left := len(result.snapshot.views)) > 1 and terms.watch is None:
-        say(f"all {left} nodes agree on the map")
+        say(f"all {left} nodes agree on the slot map")
 
 
 def _upgraded(result: Result) -> list[dict[str, machine.Json]]:

@@ -36,7 +36,7 @@ LOOPBACK = "127.0.0.1"
 TLS = "ctl.tls"
 PLACES = "ctl.places"
 STOPPING_NOTED_S = 0.7
-STOPPING = "ctl: stopping after the step that is under way"
+STOPPING = "ctl: stopping after the current step"
 ANSWER_WITHIN_S = 2.0
 """How long to wait for a confirmation on a pipe. An open but silent pipe counts as no answer."""
 ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -131,7 +131,7 @@ class Target:
 
 
 def json_option(function: Decorated) -> Decorated:
-    option = click.option("--json", "as_json", cls=Shared, is_flag=True, help="Print JSON for machines.")
+    option = click.option("--json", "as_json", cls=Shared, is_flag=True, help="Print machine-readable JSON.")
     return option(function)
 
 
@@ -164,7 +164,7 @@ def credentials_options(function: Decorated, *, key_option: str = "--key") -> De
         "--user", cls=Shared, envvar="SHOAL_USER", show_envvar=True, help="User to authenticate as."
     )
     password = click.option(
-        "--password", cls=Shared, envvar="SHOAL_PASSWORD", show_envvar=True, help="Password to give."
+        "--password", cls=Shared, envvar="SHOAL_PASSWORD", show_envvar=True, help="Password to log in with."
     )
     return user(password(_tls_options(function, key_option)))
 
@@ -195,10 +195,12 @@ def _tls_options(function: Decorated, key_option: str) -> Decorated:
     text = "With --tls: the key of --cert."
     function = option(key_option, "key", text, file=True, variable="SHOAL_KEY")(function)
     function = option("--cert", "certificate", "With --tls: client certificate.", file=True)(function)
-    function = option("--cacertdir", "ca_directory", "With --tls: directory of authorities.", file=True)(
+    function = option("--cacertdir", "ca_directory", "With --tls: directory of CA certificates.", file=True)(
         function
     )
-    function = option("--cacert", "ca_file", "With --tls: file of authorities to trust.", file=True)(function)
+    function = option("--cacert", "ca_file", "With --tls: file of CA certificates to trust.", file=True)(
+        function
+    )
     return option("--tls", "on", "Use TLS.", flag=True)(function)
 
 
@@ -216,7 +218,7 @@ def credentials(user: str | None, password: str | None, *, tls: bool | None = No
     if not (on if tls is None else tls):
         return Credentials(user, password)
     if bool(given["certificate"]) != bool(given["key"]):
-        raise UsageError("--cert and --key go together", "A certificate needs its key.")
+        raise UsageError("--cert and --key must be given together", "A certificate needs its key.")
     return Credentials(user, password, TlsOptions(**given))
 
 
@@ -300,12 +302,12 @@ def any_local_cluster(directory: Path) -> LocalCluster:
     if cluster is None:
         raise UsageError(
             f"no cluster in {directory}",
-            "`ctl cluster create` makes one; --addr host:port names another, --dir another directory.",
+            "`ctl cluster create` makes one; use --addr host:port or --dir to select another.",
         )
     if cluster.watched:
         raise UsageError(
-            f"{directory} holds {cluster.kind}, no cluster",
-            f"The verbs for it begin with `{cluster.program}`; drills take --sentinel.",
+            f"{directory} holds {cluster.kind}, not a cluster",
+            f"Its commands start with `{cluster.program}`; drills take --sentinel.",
         )
     return cluster
 

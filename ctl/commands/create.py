@@ -72,9 +72,7 @@ def durable_option(function: Decorated) -> Decorated:
 
 @click.command("create", cls=CreateVerb, example="ctl cluster create --nodes 6 --replicas 1")
 @click.argument("addresses", nargs=-1, type=address, metavar="[HOST:PORT]...")
-@click.option(
-    "--nodes", default=6, type=click.IntRange(1, 1000), show_default=True, help="How many to start."
-)
+@click.option("--nodes", default=6, type=click.IntRange(1, 1000), show_default=True, help="Nodes to start.")
 @click.option("--replicas", default=1, type=click.IntRange(0, 100), show_default=True, help="Per primary.")
 @click.option("--base-port", type=int, help="First port.  [default: 7000, or where ports are free]")
 @directory_option
@@ -153,7 +151,7 @@ def _make_of_running(
     layout = run(lambda: _plan(addresses, replicas, credentials))
     if not terms.as_json:
         created.show_layout(layout)
-    confirm("Make this cluster?", yes=terms.yes, as_json=terms.as_json)
+    confirm("Create this cluster?", yes=terms.yes, as_json=terms.as_json)
     with progress(quiet=terms.as_json) as on_event:
         snapshot = run(lambda: _join(layout, credentials, on_event, terms.timeout_s))
     created.show(snapshot, layout.notes, as_json=terms.as_json)
@@ -219,7 +217,7 @@ def refuse_host(host: str, directives: Sequence[Directive]) -> None:
     if not local_host and not {"requirepass", "protected-mode"} & {name for name, _ in directives}:
         raise UsageError(
             f"nodes on {host} without a password would be in protected mode and refuse all clients",
-            "Add --node-option requirepass=SECRET, or protected-mode=no to go without.",
+            "Add --node-option requirepass=SECRET, or protected-mode=no to run without a password.",
         )
 
 
@@ -228,7 +226,7 @@ def with_durable(given: Sequence[Directive], replicas: int, server: str | None) 
     if not replicas:
         raise UsageError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
     if server is not None:
-        raise UsageError(f"--durable is for Shoal's own nodes, and {server} is another engine's")
+        raise UsageError(f"--durable needs Shoal nodes, and {server} is a different server")
     names = {name for name, _ in given}
     return [*(each for each in durable_directives(replicas).items() if each[0] not in names), *given]
 
@@ -257,7 +255,7 @@ async def _plan(addresses: tuple[Address, ...], replicas: int, credentials: Cred
         layout = plan_layout(nodes, replicas)
         together = ClusterSnapshot(tuple(nodes))
         refuse_clash(
-            {member.server for member in together.members}, "Name nodes of the same maker, or of Shoal."
+            {member.server for member in together.members}, "Name nodes that run the same server, or Shoal."
         )
         drift = differences(await inspection_of(fleet, together, count_keys=False))
         return replace(layout, notes=(*layout.notes, *drift))
@@ -271,7 +269,7 @@ async def _join(
             await run_plan(plan_create(layout), fleet, on_event, timeout_s=timeout_s)
         except trio.Cancelled:
             raise StoppedByUserError(
-                "interrupted: the nodes run, joined in part",
+                "interrupted: the nodes are running, but only partly joined",
                 "To start over, send CLUSTER RESET HARD to each of them, then create again.",
             ) from None
         return await gather_only(fleet, [node.address for node in layout.nodes])

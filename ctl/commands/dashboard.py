@@ -96,7 +96,7 @@ def command(
     if not is_this_machine(host) and (tls is None or not page_password):
         raise UsageError(
             f"other hosts can connect to {host}, so the page needs TLS and a password",
-            "Give --page-cert, --page-key and --page-password. Or reach a page of this machine by SSH.",
+            "Give --page-cert, --page-key and --page-password. Or serve it locally and use an SSH tunnel.",
         )
     if page_password and tls is None:
         raise UsageError("a password needs TLS, or others can read it", "Add --page-cert and --page-key.")
@@ -107,7 +107,7 @@ def command(
 
 def _tls(certificate: str | None, key: str | None) -> ssl.SSLContext | None:
     if bool(certificate) != bool(key):
-        raise UsageError("--page-cert and --page-key go together", "A certificate needs its key.")
+        raise UsageError("--page-cert and --page-key must be given together", "A certificate needs its key.")
     return tls_server(certificate, key) if certificate and key else None
 
 

@@ -119,7 +119,7 @@ def _wish(body: bytes) -> tuple[str, dict[str, str]]:
         case {"verb": str(verb), "values": dict(values)}:
             if all(isinstance(value, str) and "\0" not in value for value in values.values()):
                 return verb, values
-    raise UsageError("this is not a change that the page asks for")
+    raise UsageError("invalid change request")
 
 
 def _number(body: bytes) -> int:
@@ -127,7 +127,7 @@ def _number(body: bytes) -> int:
     match _parsed(body):
         case {"number": int(number)}:
             return number
-    raise UsageError("this names no plan")
+    raise UsageError("the request names no plan")
 
 
 def _parsed(body: bytes) -> object:

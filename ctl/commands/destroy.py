@@ -52,7 +52,7 @@ def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) 
         as_json=as_json,
     )
     if left := run(lambda: local.stop(cluster.nodes, timeout_s=timeout, kill=True)):
-        raise CtlError(f"cannot end process {', '.join(map(str, left))}", "Nothing was removed.")
+        raise CtlError(f"cannot stop process {', '.join(map(str, left))}", "Nothing was removed.")
     run(lambda: local.sweep(cluster))
     local.remove(cluster)
     if as_json:

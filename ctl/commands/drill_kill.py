@@ -19,7 +19,7 @@ from ctl.commands.drilling import command_options, drill, drill_options, duratio
 def command(node: str | None, duration: float | None, **options: Any) -> None:
     """Kill a primary under load, start it again, and report.
 
-    Sends SIGKILL to NODE (an address, a port, or an ID or its beginning), by default the first primary with a
+    Sends SIGKILL to NODE (an address, a port, an ID or an ID prefix), by default the first primary with a
     replica. Clients write to all shards meanwhile. The report shows how long writes failed, which
     acknowledged writes were lost, and when the nodes noticed, voted and took over.
     """

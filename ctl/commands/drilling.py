@@ -71,7 +71,7 @@ def command_options(function: Decorated) -> Decorated:
 def sentinel_options(function: Decorated) -> Decorated:
     """Adds the options for a primary that sentinels watch."""
     on = click.option(
-        "--sentinel", is_flag=True, help="A primary that sentinels watch; --addr and --dir are then theirs."
+        "--sentinel", is_flag=True, help="Drill a Sentinel setup; --addr and --dir then name the sentinels."
     )
     return on(own_options(function))
 

@@ -26,7 +26,7 @@ from gossip.slots import SLOT_COUNT
 @click.argument("what", required=False, metavar="KEY|NODE|SLOT")
 @click.option("--key", help="Explain this key.")
 @click.option("--slot", type=click.IntRange(0, SLOT_COUNT - 1), help="Explain this slot.")
-@click.option("--node", help="Explain this node: an address, a port, or an ID or its beginning.")
+@click.option("--node", help="Explain this node: an address, a port, an ID or an ID prefix.")
 @click.option("--db", type=click.IntRange(0), default=0, help="The key's database, where there are several.")
 @partial(target_options, key_option="--cert-key")
 @json_option
@@ -48,7 +48,9 @@ def command(
     a key. Each sentence comes with its evidence from each node. Nothing is changed.
     """
     if sum(each is not None for each in (what, key, slot, node)) != 1:
-        raise UsageError("explain takes one thing", "Give a key, a node or a slot, or one of the options.")
+        raise UsageError(
+            "explain takes exactly one argument", "Give a key, a node or a slot, or one of the options."
+        )
     where = target(addr, directory, user, password)
 
     async def ask(where: Target) -> Explanation:

@@ -46,12 +46,12 @@ def command(
 ) -> None:
     """Promote a replica and measure the interruption.
 
-    NODE is an address, a port, or an ID or its beginning: the replica to promote, or a primary, whose most
-    advanced replica is promoted. Without options the primary agrees first, and no write is lost. --force and
-    --takeover may lose writes, and ask for a confirmation.
+    NODE is the replica to promote: an address, a port, an ID or an ID prefix. If NODE is a primary, its most
+    up-to-date replica is promoted. Without options the primary agrees first, and no write is lost. --force
+    and --takeover may lose writes, and ask for a confirmation.
     """
     if force and takeover:
-        raise UsageError("--force and --takeover exclude each other", "Give one of them.")
+        raise UsageError("--force and --takeover are mutually exclusive", "Give only one of them.")
     mode: Mode = "force" if force else "takeover" if takeover else "graceful"
     where = target(addr, directory, user, password)
 
@@ -98,5 +98,5 @@ def _show(planned: Failover, report: FailoverReport, *, as_json: bool) -> None:
         return
     say(f"{planned.replica.name} is primary in place of {planned.primary.name}")
     if report.writes_refused_ms is not None:
-        say(f"writes of its slots were refused for {duration(report.writes_refused_ms)}")
+        say(f"writes to its slots were refused for {duration(report.writes_refused_ms)}")
     say(f"promoted after {duration(report.promoted_ms)}, all agree after {duration(report.settled_ms)}")

@@ -59,7 +59,7 @@ AFTERWARDS_S = 5.0
     default=3.0,
     type=click.FloatRange(0),
     show_default=True,
-    help="Seconds to wait for what may settle by itself.",
+    help="Seconds to wait for problems to clear by themselves.",
 )
 @click.option(
     "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds for each step."

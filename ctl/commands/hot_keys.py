@@ -86,6 +86,6 @@ async def _track(
     if not tracked:
         raise CtlError(
             "no primary can track keys",
-            "HOTKEYS is of Shoal and Redis 8.6. Under an LFU policy `ctl cluster doctor` finds hot keys.",
+            "HOTKEYS needs Shoal or Redis 8.6. Under an LFU policy `ctl cluster doctor` finds hot keys.",
         )
     return snapshot, costliest(tracked, count, by_traffic=by_traffic)

@@ -112,7 +112,7 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
     if as_json:
         say(machine.text({"done": True, "take_writes": [str(node) for node in nodes]}))
     else:
-        say(f"{node} takes writes again")
+        say(f"{node} accepts writes again")
 
 
 def _order(options: dict[str, Any]) -> Order:

@@ -18,13 +18,18 @@ from ctl.text import json_text
 @directory_option
 @click.option("-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C.")
 @click.option(
-    "-n", "--lines", default=20, type=click.IntRange(0), show_default=True, help="Number of lines of each."
+    "-n",
+    "--lines",
+    default=20,
+    type=click.IntRange(0),
+    show_default=True,
+    help="Lines to show from each log.",
 )
 @json_option
 def command(node: str | None, directory: Path, following: bool, lines: int, as_json: bool) -> None:
     """Show the logs of a local cluster.
 
-    Of one NODE (an address, a port, or an ID or its beginning), or of all. Each line begins with the node's
+    Shows one NODE (an address, a port, an ID or an ID prefix), or all. Each line starts with the node's
     port. With --json each line is an object.
     """
     show_logs(local_cluster(directory), node, lines, following=following, as_json=as_json)

@@ -32,7 +32,7 @@ def command(node: str, **options: Any) -> None:
         ports = [each.port for each in local.nodes] if local else []
         steps = plan_remove(snapshot, member, ports)
         ends = [f"The data files of {member.name} are removed."] if isinstance(steps[-1], Stop) else []
-        once = "Once it is forgotten this cannot be rolled back, only finished."
+        once = "Once the node is forgotten, the removal cannot be rolled back, only finished."
         risks = (*after_removal(snapshot, member), once, *ends)
         return await build(fleet, snapshot, "remove-node", f"remove {member.name}", steps, *risks)
 

@@ -18,16 +18,16 @@ from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("reshard", cls=Verb, example="ctl cluster reshard --from all --to 7002 --slots 2000")
-@click.option("--from", "sources", metavar="NODE[,NODE...]|all", help="Nodes that give slots.")
-@click.option("--to", "target", metavar="NODE", required=True, help="Node that takes them.")
+@click.option("--from", "sources", metavar="NODE[,NODE...]|all", help="Nodes to take slots from.")
+@click.option("--to", "target", metavar="NODE", required=True, help="Node to move them to.")
 @click.option("--slots", "count", type=int, help="Number of slots, taken from the sources in proportion.")
 @click.option("--slot", "named", metavar="A-B[,C...]", help="These slots, whichever node owns them.")
 @change_options
 def command(sources: str | None, target: str, count: int | None, named: str | None, **options: Any) -> None:
     """Move slots and their keys without downtime.
 
-    Give either --slots N with --from, or --slot with the slots themselves. NODE is an address, a port, or an
-    ID or its beginning. Slots move atomically if both nodes support it, else key by key with MIGRATE.
+    Give either --slots N with --from, or --slot with the slots themselves. NODE is an address, a port, an
+    ID or an ID prefix. Slots move atomically if both nodes support it, else key by key with MIGRATE.
     """
     if (count is None) == (named is None):
         raise UsageError("give either --slots or --slot", "A number of slots, or the slots themselves.")
@@ -39,7 +39,7 @@ def command(sources: str | None, target: str, count: int | None, named: str | No
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         moves = plan_reshard(snapshot, names, target, count, slots)
         total = sum(len(move.slots) for move in moves)
-        title = f"move {plural(total, 'slot')}" if moves else f"{target} has these slots already"
+        title = f"move {plural(total, 'slot')}" if moves else f"{target} already has these slots"
         return await build(fleet, snapshot, "reshard", title, moves)
 
     make_change(Terms.of(options), plan)

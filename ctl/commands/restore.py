@@ -70,7 +70,9 @@ def found(where: Path, store: Store) -> Path:
     if is_folder_of_backups(where):
         taken = latest_good(read_all(where)[0])
         if taken is None:
-            raise BackupError(f"every backup in {where} is damaged", "`ctl cluster backup --list` says how.")
+            raise BackupError(
+                f"every backup in {where} is damaged", "`ctl cluster backup --list` shows the damage."
+            )
         where /= taken.name
     if where.is_dir():
         taken = Taken(where.name, read_manifest(where), read_record(where))
@@ -81,7 +83,7 @@ def found(where: Path, store: Store) -> Path:
             raise UsageError(f"the files of {where.name} are in a store", "Give --fetch-with COMMAND.")
         return where  # `check` will report that it cannot be read
     copy = click.get_current_context().with_resource(partial_directory(where))
-    say(f"ctl: getting {where.name} from the store", err=True)
+    say(f"ctl: fetching {where.name} from the store", err=True)
     run(lambda: store.get(where.name, copy), ends=ENDS)
     return copy
 
@@ -100,7 +102,7 @@ def wanted(plan: Restore, *, dry_run: bool, yes: bool, as_json: bool) -> bool:
 def existing_of(*, replace: bool, skip: bool) -> Existing:
     """Raises UsageError if both are set."""
     if replace and skip:
-        raise UsageError("--replace and --skip-existing are opposites", "Give one of them.")
+        raise UsageError("--replace and --skip-existing are mutually exclusive", "Give only one of them.")
     return "replace" if replace else "skip" if skip else "refuse"
 
 

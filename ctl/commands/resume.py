@@ -19,7 +19,7 @@ from ctl.render.console import stderr
 def command(**options: Any) -> None:
     """Finish an interrupted change.
 
-    Follows the journal of the ctl that began the change. On another machine, where there is no journal, it
+    Follows the journal of the ctl that started the change. On another machine, where there is no journal, it
     finishes slot moves that are still open.
     """
     go_on(Terms.of(options))

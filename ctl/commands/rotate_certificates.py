@@ -29,10 +29,10 @@ def certificate_options(function: Decorated) -> Decorated:
     )
     key = click.option("--new-key", "key", metavar="FILE", required=True, help="Its key.")
     authority = click.option(
-        "--new-cacert", "authority", metavar="FILE", help="The new authority, if that changes too."
+        "--new-cacert", "authority", metavar="FILE", help="The new CA certificate, if the CA changes too."
     )
     both = click.option(
-        "--both", metavar="FILE", help="Both authorities in one file; for local nodes ctl makes it."
+        "--both", metavar="FILE", help="File with both CA certificates; ctl creates it for local nodes."
     )
     return certificate(key(authority(both(function))))
 
@@ -45,10 +45,10 @@ def certificate_options(function: Decorated) -> Decorated:
 @certificate_options
 @change_options
 def command(certificate: str, key: str, authority: str | None, both: str | None, **options: Any) -> None:
-    """Change certificates while clients go on.
+    """Change certificates without disrupting clients.
 
-    A certificate of the same authority is changed at once. With --new-cacert the nodes first trust both
-    authorities, then get the new certificates, and then trust only the new authority. Between these stages
+    A certificate from the same CA is changed at once. With --new-cacert the nodes first trust both
+    CAs, then get the new certificates, and then trust only the new CA. Between these stages
     ctl exits and says what your clients need; `ctl cluster resume` continues.
 
     The files must be on the nodes' machines, at the same paths on all of them.
@@ -69,7 +69,8 @@ def rotate(
         both = str(Path(both).absolute() if both else local.directory / AUTHORITIES)
     elif authority is not None and both is None:
         raise UsageError(
-            "--new-cacert needs --both", "Put both authorities into one file on each machine, and name it."
+            "--new-cacert needs --both",
+            "Put both CA certificates into one file on each machine, and name it.",
         )
 
     async def plan() -> Change:

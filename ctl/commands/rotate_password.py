@@ -73,7 +73,7 @@ def rotation_options(function: Decorated) -> Decorated:
 @rotation_options
 @change_options
 def command(whose: str, file: Path | None, quiet_s: float, wait_s: float | None, **options: Any) -> None:
-    """Change a password while clients go on.
+    """Change a password without disrupting clients.
 
     Adds the new password to USER (the default user, whose password is requirepass) on all nodes. The old one
     keeps working, so update clients at your own pace. ctl lists the clients that still use the old one, and
@@ -112,7 +112,7 @@ def rotate(
             among=among,
         )
         where = "on all nodes" if terms.watch is None else "everywhere"
-        title = f"this is the password of {user} {where} already"
+        title = f"{user} already has this password {where}"
         if steps:
             title = f"change the password of {user} on {counted(snapshot, among)}"
         risks = risks_of_rotation(snapshot, holdings, quiet_s, among)
@@ -162,7 +162,7 @@ def _new_password(file: Path | None, user: str, check: Callable[[], Awaitable[No
     elif sys.stdin.isatty():
         run(check)
         password = click.prompt(
-            f"New password of {user}", hide_input=True, confirmation_prompt="Once more", err=True
+            f"New password of {user}", hide_input=True, confirmation_prompt="Repeat it", err=True
         )
     else:
         raise UsageError(

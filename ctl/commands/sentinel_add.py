@@ -34,12 +34,12 @@ def command(
 ) -> None:
     """Add a replica or a sentinel, or start one.
 
-    HOST:PORT is running: an empty server, or a sentinel. Without it, ctl starts one beside the local ones.
+    HOST:PORT is a running, empty server or a running sentinel. Without it, ctl starts another local one.
     Returns when all sentinels know it.
     """
     target = sentinel_target(options)
     if where is None and target.local is None:
-        raise UsageError("no address is given", "ctl can only start one beside local servers and sentinels.")
+        raise UsageError("no address given", "ctl can only start new processes in a local setup.")
     before = run(lambda: look(target.watch))
     what = "watch" if sentinel else "replicate"
     if where is not None:

@@ -27,7 +27,9 @@ from ctl.render.words import plural
 
 
 @click.command("create", cls=CreateVerb, example="ctl sentinel create --replicas 2 --sentinels 3")
-@click.option("--replicas", default=2, type=click.IntRange(0, 100), show_default=True, help="Of the primary.")
+@click.option(
+    "--replicas", default=2, type=click.IntRange(0, 100), show_default=True, help="How many replicas."
+)
 @click.option(
     "--sentinels", default=3, type=click.IntRange(1, 100), show_default=True, help="Number of sentinels."
 )
@@ -136,7 +138,7 @@ def _refuse_nonsense(name: str, sentinels: int, quorum: int | None, user: str | 
     """Raises UsageError."""
     if not name or any(char in ", " or not char.isprintable() for char in name):
         raise UsageError(
-            f"--name {name!r} is not possible", "Names have no spaces, commas or control characters."
+            f"--name {name!r} is invalid", "A name must not contain spaces, commas or control characters."
         )
     if quorum is not None and quorum > sentinels:
         raise UsageError(
@@ -146,5 +148,6 @@ def _refuse_nonsense(name: str, sentinels: int, quorum: int | None, user: str | 
     given = click.get_current_context().get_parameter_source("user") == ParameterSource.COMMANDLINE
     if user is not None and given:
         raise UsageError(
-            "--user is for servers that run already", "New ones have the default user, with --password."
+            "--user is for servers that are already running",
+            "New servers use the default user, with --password.",
         )

@@ -30,13 +30,13 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     """Promote a replica and measure the interruption.
 
     The sentinels choose the replica: the lowest replica-priority first, then the one with the most data. If
-    one of them is a Shoal sentinel, the primary hands over and no write is lost. Others promote as if the
-    primary had failed, so this asks for a confirmation.
+    any sentinel runs Shoal, the primary hands over and no write is lost. Other sentinels promote as if
+    the primary had failed, so ctl asks for a confirmation.
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
     if not hands_over(best_leader(snapshot)):
-        question = f"Replace {snapshot.primary.name}? Writes of the last moment may be lost."
+        question = f"Replace {snapshot.primary.name}? The most recent writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         done = run(lambda: _carry_out(where.watch, snapshot, on_event, timeout))

@@ -16,13 +16,18 @@ from ctl.commands.sentinels import directory_option, local_sentinels
 @directory_option
 @click.option("-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C.")
 @click.option(
-    "-n", "--lines", default=20, type=click.IntRange(0), show_default=True, help="Number of lines of each."
+    "-n",
+    "--lines",
+    default=20,
+    type=click.IntRange(0),
+    show_default=True,
+    help="Lines to show from each log.",
 )
 @json_option
 def command(node: str | None, directory: Path, following: bool, lines: int, as_json: bool) -> None:
     """Show the logs of local servers and sentinels.
 
-    Of one NODE (an address or a port), or of all. Each line begins with the port. With --json each line is an
+    Shows one NODE (an address or a port), or all. Each line starts with the port. With --json each line is an
     object.
     """
     show_logs(local_sentinels(directory), node, lines, following=following, as_json=as_json)

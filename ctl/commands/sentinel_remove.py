@@ -39,9 +39,9 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
     own = target.local is not None and leaver.address in target.local.addresses
     if leaver.answers and not own:
         raise CtlError(
-            f"{leaver.address} still runs, and ctl has not started it", "Stop it, then remove it again."
+            f"{leaver.address} is still running, and ctl did not start it", "Stop it, then remove it again."
         )
-    ends = f"End {leaver.address}, remove its files and" if own else "Have the sentinels"
+    ends = f"Stop {leaver.address}, remove its files and" if own else "Have the sentinels"
     confirm(f"{ends} forget {'it' if own else leaver.address}?", yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         snapshot = run(lambda: _remove(target, before, leaver, on_event, timeout))

@@ -16,6 +16,6 @@ from ctl.commands.resume import go_on
 def command(**options: Any) -> None:
     """Finish an interrupted change.
 
-    Follows the journal of the ctl that began the change.
+    Follows the journal of the ctl that started the change.
     """
     go_on(Terms.of_watched(options))

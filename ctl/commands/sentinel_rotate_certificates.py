@@ -26,11 +26,11 @@ from ctl.commands.rotate_certificates import certificate_options, rotate
 def command(
     certificate: str, key: str, authority: str | None, both: str | None, only: str | None, **options: Any
 ) -> None:
-    """Change certificates while clients go on.
+    """Change certificates without disrupting clients.
 
-    Servers and sentinels change without a restart. A certificate of the same authority is changed at once.
-    With --new-cacert all first trust both authorities, then get the new certificates, and then trust only the
-    new authority. Between these stages ctl exits and says what your clients need; `ctl sentinel resume`
+    Servers and sentinels change without a restart. A certificate from the same CA is changed at once.
+    With --new-cacert they first trust both CAs, then get the new certificates, and then trust only the
+    new CA. Between these stages ctl exits and says what your clients need; `ctl sentinel resume`
     continues.
 
     The files must be on the machines of servers and sentinels, at the same paths on all of them.

@@ -20,16 +20,16 @@ ONLY = {"servers": NODES, "sentinels": SENTINELS}
 @click.option(
     "--only",
     type=click.Choice(list(ONLY)),
-    help="Whose password.  [default: that of the servers, and of the sentinels if it is the same]",
+    help="Where to change it.  [default: on the servers, and on the sentinels if they share it]",
 )
 @watched_change_options
 def command(
     whose: str, file: Path | None, quiet_s: float, wait_s: float | None, only: str | None, **options: Any
 ) -> None:
-    """Change a password while clients go on.
+    """Change a password without disrupting clients.
 
     Adds the new password to USER (the default user, whose password is requirepass) on all servers, and on
-    the sentinels if they have the same. The old one keeps working, so update clients at your own pace. ctl
+    the sentinels if they share it. The old one keeps working, so update clients at your own pace. ctl
     lists the clients that still use the old one, and removes it when none does. Replicas, sentinels and ctl
     switch by themselves.
 

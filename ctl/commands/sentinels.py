@@ -62,7 +62,7 @@ def watch_options(function: Decorated) -> Decorated:
 
 def own_options(function: Decorated) -> Decorated:
     """Adds the options that apply only to sentinels, not to clusters."""
-    name = click.option("--name", cls=Shared, help="Which primary, where the sentinels watch several.")
+    name = click.option("--name", cls=Shared, help="Name of the primary, if the sentinels watch several.")
     password = click.option(
         "--sentinel-password",
         cls=Shared,
@@ -115,7 +115,7 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
     cluster = local_sentinels(options["directory"])
     refuse_unfinished(cluster)
     if options["name"] not in (None, cluster.watched):
-        raise UsageError(f"the sentinels in {cluster.directory} watch {cluster.watched} alone")
+        raise UsageError(f"the sentinels in {cluster.directory} watch only {cluster.watched}")
     watch = watch_of(cluster)
     if given.password:
         watch = replace(watch, server_credentials=given, sentinel_credentials=own)
@@ -128,12 +128,12 @@ def local_sentinels(directory: Path, *, or_copy: bool = False) -> LocalCluster:
     if cluster is None:
         raise UsageError(
             f"no sentinels in {directory}",
-            "`ctl sentinel create` makes some; --addr host:port names others, --dir another directory.",
+            "`ctl sentinel create` makes some; use --addr host:port or --dir to select others.",
         )
     if not cluster.watched:
         raise UsageError(
-            f"{directory} holds {cluster.kind}, no sentinels",
-            f"The verbs for it begin with `{cluster.program}`.",
+            f"{directory} holds {cluster.kind}, not sentinels",
+            f"Its commands start with `{cluster.program}`.",
         )
     if not or_copy:
         refuse_copy(cluster)

@@ -43,7 +43,7 @@ def command(words: tuple[str, ...], reads: bool, no_rewrite: bool, **options: An
         current = await current_settings(fleet, snapshot, list(values))
         steps = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
         shown = ", ".join(f"{name} {shown_value(name, value)}" for name, value in values.items())
-        title = f"all nodes have {shown} already"
+        title = f"all nodes already have {shown}"
         if steps:
             title = f"set {shown} on {plural(len(snapshot.members), 'node')}"
         return await build(fleet, snapshot, "set-config", title, steps, *risks_of(current, values))

@@ -24,7 +24,7 @@ from ctl.render.progress import noting
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
     """Start the stopped nodes of a local cluster.
 
-    Starts all of them, or the named ones: NODE is an address, a port, or an ID or its beginning. Returns when
+    Starts all of them, or the named ones: NODE is an address, a port, an ID or an ID prefix. Returns when
     every running node reports cluster_state:ok.
     """
     cluster = finished_cluster(directory)

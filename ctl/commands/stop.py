@@ -33,8 +33,8 @@ ANSWER_TIMEOUT_S = 2.0
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
     """Stop the nodes of a local cluster.
 
-    Stops all of them, or the named ones: NODE is an address, a port, or an ID or its beginning. The nodes
-    save unsaved users and settings to their files and end cleanly (SIGTERM).
+    Stops all of them, or the named ones: NODE is an address, a port, an ID or an ID prefix. The nodes
+    save unsaved users and settings to their files and exit cleanly (SIGTERM).
     """
     stop_nodes(local_cluster(directory), nodes, timeout, as_json=as_json)
 

@@ -74,7 +74,8 @@ def _chosen(where: Target, server: str | None, restart_command: str | None) -> t
     if restart_command is not None:
         if server is not None:
             raise UsageError(
-                "--server is for nodes that ctl starts, --restart-command for others", "Give one."
+                "--server is for nodes that ctl starts, --restart-command for others",
+                "Give only one of them.",
             )
         return ()
     if where.local is None:

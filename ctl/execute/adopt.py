@@ -90,7 +90,7 @@ def _held(files: Iterable[Path]) -> Iterator[dict[Path, str]]:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 texts[path] = file.read()
             except BlockingIOError:
-                raise CtlError(f"a node runs with {path}", "Stop it first.") from None
+                raise CtlError(f"a running node uses {path}", "Stop it first.") from None
             except FileNotFoundError:
                 raise CtlError(f"there is no {path}", "Copy the complete directories of all nodes.") from None
             except (OSError, UnicodeDecodeError) as error:
@@ -100,7 +100,7 @@ def _held(files: Iterable[Path]) -> Iterator[dict[Path, str]]:
             except ValueError as error:
                 raise CtlError(f"{path}: {error}") from None
             if node in owners:
-                raise UsageError(f"{owners[node]} and {path} are of the same node", "Name each node once.")
+                raise UsageError(f"{owners[node]} and {path} belong to the same node", "Name each node once.")
             owners[node] = path
         yield texts
 

@@ -92,7 +92,7 @@ class ImportMover(AtomicMover):
         while True:
             told = await tasks(self._fleet, route.target, "ID", name)
             if not told:
-                raise CtlError(f"{route.target} has forgotten the migration that it had begun")
+                raise CtlError(f"{route.target} no longer lists the migration that it started")
             job = told[0]
             if job.state == "completed":
                 return job._replace(state="success")

@@ -129,7 +129,7 @@ class AtomicMover:
                     )
         except LinkError as error:
             raise UnreachableError(
-                str(error), "`ctl cluster resume` goes on when it, or its replica, answers."
+                str(error), "Run `ctl cluster resume` when the node or its replica answers."
             ) from error
         self._on_moved(Moved(slots=len(wanted)))
 
@@ -173,14 +173,14 @@ class AtomicMover:
             if job.name not in known and job.target_id == route.target_id and job.slots == slots
         ]
         if not started:
-            raise CtlError(f"{route.source} does not know the migration that it has begun")
+            raise CtlError(f"{route.source} does not list the migration that it started")
         return await self._ended(route, started[0].name)
 
     async def _ended(self, route: Route, name: str) -> Job:
         while True:
             jobs = {job.name: job for job in await exports(self._fleet, route.source)}
             if name not in jobs:
-                raise CtlError(f"{route.source} has forgotten the migration that it had begun")
+                raise CtlError(f"{route.source} no longer lists the migration that it started")
             if jobs[name].ended:
                 return jobs[name]
             await trio.sleep(LOOK_EVERY_S)

@@ -131,7 +131,7 @@ async def _take(
         after = await gather(fleet, ask.seeds)
         if (why := changed(before, after)) is not None:
             raise CtlError(
-                f"the map changed while the backup was taken: {why}",
+                f"the slot map changed while the backup was taken: {why}",
                 "Nothing was kept, since keys could be missing or duplicated. Try again when no slots move.",
             )
         manifest = Manifest(
@@ -285,10 +285,10 @@ class naming:  # noqa: N801  a context manager that reads like a word
             error = telling(error)
         if isinstance(error, LinkError):
             raise UnreachableError(
-                f"{self._address} was lost before all was read: {error.reason}", self._hint
+                f"lost the connection to {self._address} before all data was read: {error.reason}", self._hint
             ) from error
         if isinstance(error, ReplyError):
-            raise refused(self._address, "to give a snapshot", error) from error
+            raise refused(self._address, "to send a snapshot", error) from error
         if isinstance(error, RdbError):
             raise CtlError(f"the snapshot of {self._address} cannot be read: {error}") from error
 
@@ -299,7 +299,7 @@ def _notes(snapshot: ClusterSnapshot, takers: list[Taker]) -> list[str]:
         notes.append("Primaries have different functions; all of them are kept, in the shards' files.")
     if foreign := sum(taker.tally.foreign for taker in takers):
         keys = count(foreign, "key", "is")
-        notes.append(f"{keys} of slots that their node does not own; restore leaves them out.")
+        notes.append(f"{keys} in slots that the node does not own; restore skips such keys.")
     if snapshot.failed:
         notes.append(f"Failed nodes at the time: {', '.join(m.name for m in snapshot.failed)}.")
     return notes

@@ -74,9 +74,9 @@ class Growing:
 def check_new(directory: Path) -> None:
     """Raises UsageError if a backup cannot be created under this name."""
     if os.path.lexists(directory):
-        raise UsageError(f"{directory} exists already", "A backup never overwrites. Give another name.")
+        raise UsageError(f"{directory} already exists", "A backup never overwrites. Give another name.")
     if not directory.parent.is_dir():
-        raise UsageError(f"{directory.parent} is not a directory", "Make it first.")
+        raise UsageError(f"{directory.parent} is not a directory", "Create it first.")
 
 
 def remove_abandoned(parent: Path) -> list[Path]:
@@ -198,7 +198,7 @@ def _no_manifest(directory: Path) -> BackupError:
         hint = f"{DAMAGED} To salvage one shard's keys, `ctl cluster import` takes its file."
     elif own := [*directory.glob("*.rdb"), *directory.glob("*.manifest"), *directory.glob("*/*.manifest")]:
         hint = f"For a server's own files, use `ctl cluster import {min(own)}`."
-    return BackupError(f"{directory} has no {MANIFEST}: it is not a backup, or not a whole one", hint)
+    return BackupError(f"{directory} has no {MANIFEST}: it is not a backup, or an incomplete one", hint)
 
 
 def verify(directory: Path, manifest: Manifest, on_bytes: Callable[[int], None] = lambda _: None) -> None:

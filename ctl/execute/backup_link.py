@@ -41,7 +41,7 @@ class RefusedError(CtlError):
 
     def __init__(self, node: Address, reason: str, *, passing: bool = False) -> None:
         super().__init__(
-            f"{node} refused to give a snapshot: {reason}",
+            f"{node} refused to send a snapshot: {reason}",
             "The user needs the commands PSYNC, REPLCONF and PING." if "NOPERM" in reason else "",
         )
         self.passing = passing
@@ -120,7 +120,7 @@ class Link:
             await self._fleet.call(self._node, "PING")
         except (LinkError, ReplyError):
             return lost
-        return RefusedError(self._node, "it started one and aborted it; its log says why")
+        return RefusedError(self._node, "it aborted the transfer; its log says why")
 
     async def aclose(self) -> None:
         await self._client.aclose()

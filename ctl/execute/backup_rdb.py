@@ -365,7 +365,7 @@ class Cutter:
 
     def _header(self, data: bytes) -> int:
         if records.is_rdb(data[:HEADER_BYTES]) is False:
-            raise RdbError(0, "not an RDB file of Redis, or of a server that writes its format")
+            raise RdbError(0, "not an RDB file in Redis's format")
         if len(data) < HEADER_BYTES:
             return HEADER_BYTES
         self.version = records.read_header(data[:HEADER_BYTES], relaxed=True)

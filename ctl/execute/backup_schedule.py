@@ -75,7 +75,9 @@ class RestoreTest:
             if not is_here(folder, taken):
                 raise
             write_record(folder / taken.name, replace(taken.record, stored=False))
-            raise CtlError(f"the store gave back another file than it got: {error.text}", LEFT) from error
+            raise CtlError(
+                f"the file fetched from the store differs from the one stored: {error.text}", LEFT
+            ) from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,7 @@ async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> A
             except BackupError as error:
                 raise CtlError(
                     f"the restore test of {name} failed: {error.text}",
-                    "Restore takes the backup before it. No older backup was removed.",
+                    "Restore will use the previous backup. No older backup was removed.",
                 ) from error
         for each in series:
             if each.record.stored:  # and any restore test found it intact there
@@ -133,7 +135,7 @@ async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[st
                 await fleet.call(node, "CONFIG", "SET", "cluster-last-backup", value)
             except ReplyError as error:
                 if error.code in ("NOPERM", "NOAUTH"):
-                    refusals.append(f"{node} may not record the backup: {error.text}")
+                    refusals.append(f"{node} refused to record the backup: {error.text}")
             except LinkError:
                 return  # this node is down; the others have the record
 

@@ -32,7 +32,7 @@ def locked(folder: Path) -> Iterator[None]:
     CtlError while another ctl is adding a backup.
     """
     if not folder.parent.is_dir():
-        raise UsageError(f"{folder.parent} is not a directory", "Make it first.")
+        raise UsageError(f"{folder.parent} is not a directory", "Create it first.")
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         descriptor = os.open(folder / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -46,7 +46,7 @@ def locked(folder: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             who = lock.read(200).strip() or "another ctl"
-            raise CtlError(f"{who} is adding a backup to {folder}", "Wait for it to end.") from None
+            raise CtlError(f"{who} is adding a backup to {folder}", "Wait for it to finish.") from None
         lock.truncate(0)
         lock.write(f"process {os.getpid()} on {socket.gethostname()}")
         lock.flush()
@@ -103,7 +103,7 @@ def write_record(directory: Path, record: Record) -> None:
     except OSError as error:
         temporary.unlink(missing_ok=True)
         reason = (error.strerror or str(error)).lower()
-        raise CtlError(f"cannot write {directory / RECORD}: {reason}", "The backup is there.") from error
+        raise CtlError(f"cannot write {directory / RECORD}: {reason}", "The backup itself exists.") from error
 
 
 def is_here(folder: Path, taken: Taken) -> bool:

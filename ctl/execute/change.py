@@ -43,7 +43,7 @@ from ctl.text import count
 
 
 def _go_on_hint(program: str) -> str:
-    return f"`{program} resume` goes on, `{program} rollback` undoes what was done."
+    return f"`{program} resume` continues, `{program} rollback` undoes what was done."
 
 
 @dataclass(frozen=True, slots=True)

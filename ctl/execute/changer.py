@@ -56,9 +56,9 @@ def words_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
     """
     forms = VERBS.get(verb)
     if forms is None:
-        raise UsageError(f"the page cannot ask for {verb!r}")
+        raise UsageError(f"the page cannot run {verb!r}")
     if strange := values.keys() - forms.keys():
-        raise UsageError(f"{verb} is not given {', '.join(sorted(strange))} by the page")
+        raise UsageError(f"the page cannot pass {', '.join(sorted(strange))} to {verb}")
     given = [(name, form, values[name]) for name, form in forms.items() if values.get(name)]
     options = [
         f"--{name}" if form == "flag" else f"--{name}={value}"
@@ -139,13 +139,17 @@ class Changer:
     def stop(self) -> None:
         """Acts like Ctrl-C: the work in progress ends cleanly first. Raises CtlError."""
         if self._process is None:
-            raise CtlError("nothing is running that was begun here", "Ctrl-C ends another ctl where it runs.")
+            raise CtlError(
+                "this page has no change running", "Stop any other ctl with Ctrl-C in its terminal."
+            )
         self.stopping = True
         self._process.send_signal(signal.SIGINT)
 
     def _refuse_a_second(self) -> None:
         if self.running is not None:
-            raise CtlError(f"`ctl cluster {self.running}` is still running", "One change after the other.")
+            raise CtlError(
+                f"`ctl cluster {self.running}` is still running", "Only one change can run at a time."
+            )
 
     def _begin(self, words: list[str], told: str) -> None:
         self._refuse_a_second()

@@ -113,11 +113,11 @@ def refuse_existing(directory: Path) -> None:
         return
     if existing.phase != "ready":
         raise CtlError(
-            f"a creation in {directory} has not ended: {running} run",
+            f"an earlier create in {directory} has not finished ({running} running)",
             f"If no other ctl is running, `{existing.program} destroy` stops them. Then create again.",
         )
     raise CtlError(
-        f"{directory} holds {existing.kind} already ({running} running)",
+        f"{directory} already holds {existing.kind} ({running} running)",
         f"`{existing.program} start` starts it, `{existing.program} destroy` removes it, --dir makes another "
         "elsewhere.",
     )
@@ -129,7 +129,7 @@ def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Crede
     try:
         words = shlex.split(password)
     except ValueError:
-        raise UsageError(f"requirepass {password}: a quote is not closed") from None
+        raise UsageError(f"requirepass {password}: unbalanced quotes") from None
     return replace(given, password=words[0]) if words and not given.password else given
 
 

@@ -53,6 +53,6 @@ async def require_database(fleet: Fleet, source: Address, target: Address, db: i
         await fleet.client(target, db=db)
     except ReplyError as error:
         raise CtlError(
-            f"{source} has keys in database {db}, and {target} has none of that number: {error.text}",
+            f"{source} has keys in database {db}, but {target} has no such database: {error.text}",
             "Start all nodes with the same `cluster-databases`.",
         ) from error

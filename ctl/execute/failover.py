@@ -195,9 +195,7 @@ async def _promote(
     progress(f"{replica} is not a primary yet")
     while (promoted := await _take_over(failover, fleet, replica, observers, progress)) is None:
         kept_s = votes_kept_ms(failover.replica, await node_timeout(fleet, [replica])) / 1000
-        progress(
-            f"{UNDONE} {replica}" + (f": {WHY_UNDONE}, and is asked again in {kept_s:g} s" if kept_s else "")
-        )
+        progress(f"{UNDONE} {replica}" + (f": {WHY_UNDONE}, retrying in {kept_s:g} s" if kept_s else ""))
         limit.deadline += kept_s
         await trio.sleep(max(kept_s, LOOK_EVERY_S))
     settled = trio.current_time()
@@ -254,7 +252,7 @@ async def _introduce(
             snapshot = await gather_only(fleet, observers, "replication")
             behind = uninformed(failover, snapshot)
             missing = (
-                f"{behind[0]} has not heard whose replica {replica} is"
+                f"{behind[0]} does not know the primary of {replica} yet"
                 if behind
                 else unlinked(failover, snapshot)
             )

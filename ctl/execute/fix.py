@@ -115,7 +115,7 @@ async def _lock_if_possible(
         on_event(
             Note(
                 "The cluster refuses writes, so ctl cannot take its lock. Make sure that no other ctl is "
-                "at work."
+                "running."
             )
         )
         yield lambda: None

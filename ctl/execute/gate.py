@@ -57,7 +57,7 @@ class Gate:
         if self.password is not None and not self._knows_password(request):
             return text(401, "A password is needed.", WWW_Authenticate='Basic realm="Shoal", charset="UTF-8"')
         if request.method not in ("GET", "HEAD") and not from_the_page(request, secure=self.secure):
-            return text(403, "Only the page itself may ask for that.")
+            return text(403, "Only the page itself may send this request.")
         return None
 
     def _knows_password(self, request: Request) -> bool:

@@ -23,7 +23,7 @@ HINTS = {
 NO_CLUSTER = "cluster support disabled"
 NO_PASSWORD = "called without any password configured"
 NO_COMMAND = "unknown command 'CLUSTER'"
-STRANGER = "it knows no CLUSTER command"
+STRANGER = "it has no CLUSTER command"
 
 
 async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
@@ -152,15 +152,15 @@ def refused(address: Address, what: str, error: ReplyError) -> CtlError:
 def hint_for(reason: str, program: str = "ctl cluster") -> str:
     """What to do about it; `program` is what the verbs for these nodes begin with."""
     if NO_CLUSTER in reason:
-        return "Start it with --cluster-enabled yes. For one with sentinels there is `ctl sentinel`."
+        return "Start it with --cluster-enabled yes. If sentinels watch it, use `ctl sentinel`."
     if STRANGER in reason or NO_COMMAND in reason:
-        return "Is it a sentinel? The verbs for those begin with `ctl sentinel`."
+        return "Is it a sentinel? Then use `ctl sentinel`."
     if NO_PASSWORD in reason:
         return "It has no password: leave --password out, and unset SHOAL_PASSWORD."
     if reason == "connection refused":
         return f"Is it running? `{program} start` starts the nodes of a local cluster."
     if reason.startswith("TLS handshake failed"):
-        return "--cacert names the authority to trust, --sni the name to check; --tls is only for TLS ports."
+        return "--cacert names the CA to trust, --sni the name to check; --tls is only for TLS ports."
     if "alert" in reason and "certificate" in reason:
         return "Give a certificate that it accepts: --cert and --key."
     if reason == "closed the connection":

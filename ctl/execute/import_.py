@@ -102,7 +102,7 @@ async def look_at_server(order: Order, node: Address) -> Origin:
     if order.mode == "cutover" and info.get("role") == "slave":
         primary = Address(info["master_host"], int(info["master_port"]))
         raise PlanError(
-            f"{node} is a replica, and a cut-over ends writes at the primary", f"Import from {primary}."
+            f"{node} is a replica, but a cut-over must stop writes on the primary", f"Import from {primary}."
         )
     counts = keys_by_database(info)
     keys = sum(counts.values()) if order.db is None else counts.get(order.db, 0)
@@ -220,7 +220,7 @@ async def unmoved(fleet: Fleet, origin: Origin) -> None:
     after = await gather(fleet, origin.nodes)
     if (why := changed(origin.snapshot, after)) is not None:
         raise CtlError(
-            f"the map of the source changed: {why}; keys may be missing", "Import again with --replace."
+            f"the source's slot map changed: {why}; keys may be missing", "Import again with --replace."
         )
 
 

@@ -159,7 +159,7 @@ class Applier:
             return Split(tuple((slot, part) for slot, part in parts.parts if (db, part[1]) not in refused))
         for key in written(argv, places):
             if (db, key) not in refused:
-                self._outcome.refuse(db, key, "a command made it of a key that was refused")
+                self._outcome.refuse(db, key, "a command derived it from a refused key")
         return Split(())
 
     async def _places(self, argv: Argv, name: bytes) -> list[int]:
@@ -244,4 +244,4 @@ class Applier:
         replies = await self._send([key_slot(command[1]) for command in commands], commands)
         for reply in replies:
             if isinstance(reply, ReplyError):
-                raise FollowError(f"a key could not be carried over: {reply.text}")
+                raise FollowError(f"a key could not be copied: {reply.text}")

@@ -74,7 +74,7 @@ class SourceWrites:
             "Let the user run CONFIG GET and CONFIG SET. Or follow with --live, stop your clients, and then "
             "press Ctrl-C."
         )
-        await self._each(self._primaries, one, "to let a cut-over end its writes", hint)
+        await self._each(self._primaries, one, "to stop its writes for the cut-over", hint)
 
     async def pause(self, pause_s: float) -> None:
         """Raises CtlError."""
@@ -114,7 +114,7 @@ class SourceWrites:
             await concurrently(partial(replica, node) for node in self._replicas)
 
         async def primaries() -> None:
-            await self._each(self._primaries, self._refuse, "to let a cut-over end its writes")
+            await self._each(self._primaries, self._refuse, "to stop its writes for the cut-over")
 
         await concurrently((primaries, replicas))
 
@@ -167,7 +167,7 @@ class SourceWrites:
             try:
                 await one(node)
             except LinkError as error:
-                raise CtlError(f"{node} was lost: {error.reason}") from error
+                raise CtlError(f"lost the connection to {node}: {error.reason}") from error
             except ReplyError as error:
                 told = refused(node, what, error)
                 raise CtlError(told.text, hint or told.hint) from error

@@ -36,8 +36,8 @@ from node.rdb.errors import RdbError, RdbTruncatedError
 from node.rdb.file import HEADER_BYTES, is_rdb
 
 SUFFIX = ".manifest"
-CHECK = "`shoal-node check-aof` says more, and what can be saved."
-LINE_ENDS = "Its line ends were changed on the way here: copy it again, as a binary file."
+CHECK = "`shoal-node check-aof` shows details, and what can be recovered."
+LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a binary file."
 KEPT = FOR_ALL | {b"select"}
 PACKED = {
     b"\x1f\x8b": "gunzip",
@@ -78,16 +78,16 @@ def _files_in(folder: Path) -> list[Path]:
     if found:
         raise UsageError(f"{folder} has {len(found)} manifests", f"Name one of them, such as {found[0]}.")
     if (folder / MANIFEST).is_file():
-        raise UsageError(f"{folder} is a backup of ctl", f"`ctl cluster restore {folder}` imports it.")
+        raise UsageError(f"{folder} is a ctl backup", f"`ctl cluster restore {folder}` imports it.")
     inside = [*folder.glob(f"*/*{SUFFIX}"), *folder.glob("*.rdb"), *folder.glob("*.aof")]
     hint = f"Name a file or folder in it, such as {min(inside)}." if inside else "Check the path."
-    raise UsageError(f"{folder} has no manifest of an append-only file", hint)
+    raise UsageError(f"{folder} has no AOF manifest", hint)
 
 
 def _listed(path: Path) -> list[Path]:
     files = [path.parent / file.name for file in _read(path).files]
     if missing := [file for file in files if not file.is_file()]:
-        raise CtlError(f"{missing[0]} is missing, and {path.name} names it", "Copy all files of the folder.")
+        raise CtlError(f"{missing[0]} is listed in {path.name}, but missing", "Copy all files of the folder.")
     return files
 
 

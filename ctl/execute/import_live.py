@@ -85,7 +85,7 @@ class Follower:
             self._more.set()
             if self._waiting_bytes > STREAM_BYTES_MAX:
                 raise FollowError(
-                    f"{self.node} writes faster than the cluster takes it",
+                    f"{self.node} receives writes faster than the cluster can apply them",
                     "Try again when the source is less busy.",
                 )
 
@@ -240,18 +240,18 @@ async def _all_or_nothing(
         await stoppable(work, outcome, BEGIN_ANEW)
     except CtlError as error:
         await writes.take_back()
-        text, hint = f"{error.text}; the cut-over did not happen", f"{origin.title} takes writes as before."
+        text, hint = f"{error.text}; the cut-over did not happen", f"{origin.title} still accepts writes."
         if writes.unsure:
             text += f", but {listed(map(str, writes.unsure), 'was')} lost and may refuse writes"
-            hint = f"`{origin.reopening}` lets it take them again."
+            hint = f"`{origin.reopening}` makes it accept writes again."
         raise CtlError(text, f"{hint} {error.hint}".strip(), status=error.status) from error
     if not outcome.whole:
-        outcome.notes.append(f"The cut-over did not happen: {origin.title} takes writes as before.")
+        outcome.notes.append(f"The cut-over did not happen: {origin.title} still accepts writes.")
         return
     outcome.closed = origin.nodes
     outcome.notes.append(
         f"Send clients to the cluster: {origin.title} refuses writes from now on (NOREPLICAS). "
-        f"`{origin.reopening}` lets it take them again."
+        f"`{origin.reopening}` makes it accept writes again."
     )
     for node in writes.open_replicas:
         outcome.notes.append(
@@ -282,7 +282,7 @@ async def _cut_over(writes: SourceWrites, followers: list[Follower], pause_s: fl
         while any(follower.applied < goals[follower.node] for follower in followers):
             if trio.current_time() > paused_until - pause_s / 10:
                 raise CtlError(
-                    "the pause of the source is nearly over, and the cluster still lacks some of its writes",
+                    "the source's write pause is nearly over, and the cluster still lacks some of its writes",
                     "Give a longer --pause.",
                 )
             await trio.sleep(0.005)

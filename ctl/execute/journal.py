@@ -116,7 +116,7 @@ class Journal:
         except BlockingIOError:
             os.close(descriptor)
             raise CtlError(
-                f"another ctl is running on this {found.change.verb}", f"Its journal is {found.path}."
+                f"another ctl is already running this {found.change.verb}", f"Its journal is {found.path}."
             ) from None
         # Drop a truncated last line, or it would become the start of the next record.
         os.ftruncate(descriptor, found.path.read_bytes().rfind(b"\n") + 1)
@@ -191,7 +191,7 @@ def read(path: Path) -> Unfinished | None:
             return None
         head, *rest = records
         if head["format"] != FORMAT:
-            raise CtlError(f"{path} has format {head['format']}, this ctl knows {FORMAT}")
+            raise CtlError(f"{path} has format {head['format']}, but this ctl reads format {FORMAT}")
         change = change_of(head["plan"])
         begun, done = _numbers(rest, "begin"), _numbers(rest, "done")
         words = [r["word"] for r in rest if r["kind"] == "direction"]
@@ -203,7 +203,7 @@ def read(path: Path) -> Unfinished | None:
     except (ValueError, KeyError, TypeError, PlanError) as error:
         raise CtlError(
             f"the journal {path} is damaged ({error})",
-            "Move it away. Slots that are open can be finished without it: `ctl cluster resume`.",
+            "Move it away. `ctl cluster resume` can finish open slots without it.",
         ) from error
 
 

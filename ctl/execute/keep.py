@@ -37,7 +37,7 @@ async def keep(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet) 
             async with writing[users or conf]:
                 notes[node.port] = await _keep(cluster, node, fleet, [conf, *([users] if users else [])])
         except CtlError as error:
-            lost = f"What only the memory of {cluster.address(node)} knows is lost: {error.text}."
+            lost = f"Unsaved users and settings of {cluster.address(node)} will be lost: {error.text}."
             notes[node.port] = [lost]
 
     await concurrently(partial(one, node) for node in nodes if node.running and not node.is_sentinel)
@@ -57,7 +57,7 @@ async def _keep(cluster: LocalCluster, node: LocalNode, fleet: Fleet, files: lis
         if text != rewritten:
             put(path, text)
         if names:
-            notes.append(f"{path} was changed since its node started, and counts for: {', '.join(names)}.")
+            notes.append(f"{path} was edited after its node started; the file wins for: {', '.join(names)}.")
     return notes
 
 

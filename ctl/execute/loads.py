@@ -47,7 +47,7 @@ async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) ->
             raise UnreachableError(str(error)) from error
     if len(told_by) > 1:
         raise CtlError(
-            f"nodes do not measure the same ({', '.join(f'{who}: {what}' for what, who in told_by.items())})",
+            f"nodes use different metrics ({', '.join(f'{who}: {what}' for what, who in told_by.items())})",
             "Use --by keys.",
         )
     return loads

@@ -203,7 +203,7 @@ def server_command(text: str | None) -> tuple[str, ...]:
     try:
         words = shlex.split(text)
     except ValueError:
-        raise UsageError(f"--server {text}: a quote is not closed") from None
+        raise UsageError(f"--server {text}: unbalanced quotes") from None
     program = shutil.which(words[0]) if words else None
     if program is None:
         raise UsageError(
@@ -220,7 +220,8 @@ def load(directory: Path) -> LocalCluster | None:
         record = json.loads(path.read_text())
         if record["format"] != FORMAT:
             raise CtlError(
-                f"{path} has format {record['format']}, this ctl knows {FORMAT}", "Use a newer ctl."
+                f"{path} has format {record['format']}, but this ctl reads format {FORMAT}",
+                "Use a newer ctl.",
             )
         copied_from = _original(directory, record)
         return LocalCluster(
@@ -345,7 +346,7 @@ def lay_out(cluster: LocalCluster, text_of: Callable[[LocalNode], str]) -> None:
     for node in cluster.nodes:
         if cluster.node_directory(node).exists():
             raise CtlError(
-                f"{cluster.node_directory(node)} is there already and is not of a cluster that ctl knows",
+                f"{cluster.node_directory(node)} already exists and belongs to no cluster that ctl knows",
                 "Give another --dir, or move it away.",
             )
     try:
@@ -375,7 +376,7 @@ def refuse_copy(cluster: LocalCluster) -> None:
     if cluster.copied_from is None:
         return
     where = f"--dir {shlex.quote(str(cluster.directory))}"
-    adopt = "" if cluster.watched else f"`ctl cluster adopt-copy {where}` makes a cluster of its own of it. "
+    adopt = "" if cluster.watched else f"`ctl cluster adopt-copy {where}` turns it into a separate cluster. "
     raise CtlError(
         f"{cluster.directory} is a copy of {cluster.copied_from}, with the IDs and ports of its nodes",
         f"{adopt}`{cluster.program} destroy {where}` removes only the copy.",
@@ -431,7 +432,7 @@ async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, time
         if not node.running:
             pid = node.process.pid if node.process else 0
             raise CtlError(
-                f"node {node.port} ended at once: {last_words(cluster.log_path(node), pid)}",
+                f"node {node.port} exited at start-up: {last_words(cluster.log_path(node), pid)}",
                 f"Its log is {cluster.log_path(node)}.",
             )
         try:

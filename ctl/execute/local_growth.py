@@ -103,7 +103,7 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
     if node is None:
         return cluster
     if left := await local.stop([node], kill=True):
-        raise CtlError(f"cannot end process {left[0]}")
+        raise CtlError(f"cannot stop process {left[0]}")
     if not remove:
         return cluster
     home = cluster.node_directory(node)

@@ -81,7 +81,7 @@ class Owner:
             return cls(str(words["who"]), str(words["verb"]), float(words["since"]), str(words["token"]))
         except (ValueError, KeyError, TypeError) as error:
             raise CtlError(
-                f"the key {KEY.decode()} is in use and is not a lock of ctl",
+                f"the key {KEY.decode()} is in use and is not ctl's lock",
                 "ctl keeps its lock under this name. Rename the key, then try again.",
             ) from error
 
@@ -111,7 +111,7 @@ class Lock:
     def check(self) -> None:
         """Raises LockLostError unless the lock is ours beyond doubt."""
         if self._lost_to:
-            raise LockLostError(f"the lock of ctl was taken by {self._lost_to}", _LOST_HINT)
+            raise LockLostError(f"ctl lost its lock: {self._lost_to}", _LOST_HINT)
         if trio.current_time() >= self._sure_until:
             raise LockLostError(
                 "ctl could not renew its lock in time",
@@ -147,7 +147,7 @@ class Lock:
         """Releases the lock until `retake`, so that other changes can run."""
         await self.release()
         await self._place.fleet.disconnect()
-        self._lost_to = "nobody: it was given back"
+        self._lost_to = "it was released"
 
     async def log_in(self, password: str, former: str | None) -> None:
         """As `Fleet.log_in`."""
@@ -173,7 +173,9 @@ class Lock:
             if found == self._owner.value():
                 found = await self._place.call("GETEX", "PX", round(self._lease_s * 1000))
             if found != self._owner.value():
-                self._lost_to = Owner.parse(found).who if isinstance(found, bytes) else "nobody: it is gone"
+                self._lost_to = (
+                    f"{Owner.parse(found).who} took it" if isinstance(found, bytes) else "it is gone"
+                )
                 return False
         except (LinkError, ReplyError, CtlError):
             return False
@@ -283,7 +285,7 @@ async def _acquire(place: KeyPlace, owner: Owner, on_wait: Callable[[str], None]
             holder, ms = await _try(place, owner, lease_s)
         except ReplyError as error:
             if error.code not in PASSING_ERRORS or trio.current_time() > deadline:
-                raise refused(place.address, "to keep the lock of ctl", error) from error
+                raise refused(place.address, "to store ctl's lock", error) from error
             on_wait(f"the cluster refuses writes: {error.text}")
             await trio.sleep(LOOK_EVERY_S)
             continue
@@ -295,7 +297,7 @@ async def _acquire(place: KeyPlace, owner: Owner, on_wait: Callable[[str], None]
                 f"another ctl is running here: {holder.verb}, by {holder.who}",
                 "Wait for it or stop it. Its lock then expires.",
             )
-        on_wait(f"the lock of {holder.who} is not being renewed, it ends in {ms / 1000:.0f} s")
+        on_wait(f"the lock of {holder.who} is not being renewed and expires in {ms / 1000:.0f} s")
         left_ms = ms
         await trio.sleep(LOOK_EVERY_S)
 
@@ -315,7 +317,7 @@ async def _try(place: KeyPlace, owner: Owner, lease_s: float) -> tuple[Owner | N
             Owner.parse(b"")
         raise
     except LinkError as error:
-        raise CtlError(f"the lock of ctl cannot be taken: {error}") from error
+        raise CtlError(f"ctl cannot take its lock: {error}") from error
     if not isinstance(found, bytes):
         return await _try(place, owner, lease_s)  # the lock has just gone
     holder = Owner.parse(found)

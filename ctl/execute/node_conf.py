@@ -91,7 +91,7 @@ def _from_arguments(arguments: Sequence[str]) -> list[Directive]:
             directives[-1] = (name, f"{value} {word or EMPTY}".strip())
         else:
             raise UsageError(
-                f"{word!r} is not a directive", "After -- come directives, such as: -- --maxmemory 9mb"
+                f"{word!r} is not a directive", "Only directives may follow --, such as: -- --maxmemory 9mb"
             )
     return directives
 

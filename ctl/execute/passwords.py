@@ -184,7 +184,7 @@ class Rotation:
         try:
             await self._site.deployment.save(node)
         except CtlError as error:
-            self._note(f"{node} forgets its passwords when it restarts: {error.text}.")
+            self._note(f"{node} will lose its password changes when it restarts: {error.text}.")
 
     def _note(self, text: str) -> None:
         if text not in self._site.noted:
@@ -201,8 +201,8 @@ class Rotation:
     def _needed(self, password: str | None) -> str:
         if password is None:
             raise CtlError(
-                f"nodes log in as {self._step.user}, and no node keeps the password that they are to use",
-                "Give it once more, in SHOAL_NEW_PASSWORD.",
+                f"nodes log in as {self._step.user}, but no node stores the password that they need",
+                "Give it again, in SHOAL_NEW_PASSWORD.",
             )
         return password
 
@@ -307,13 +307,13 @@ class Rotation:
         """For servers that do not report who uses which password. If a client is refused, restores the old
         password and raises RevertedError. `suspects` had a wrong password before, and are ignored.
         """
-        self._site.tell(Waiting(f"is anybody refused within {self._step.quiet_s:g} s?"))
+        self._site.tell(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
         while (for_s := trio.current_time() - started) < self._step.quiet_s:
             if clients := await self._refused(found, for_s) - suspects:
                 await self._round(self._old | self._new)
                 names = ", ".join(f"{who.name} at {who.host}" for who in sorted(clients))
                 raise RevertedError(
-                    f"refused without the old password, which works again now: {names}",
+                    f"the old password was restored, because these clients were refused without it: {names}",
                     f"Give the client the new password, then `{self._site.deployment.program} resume`.",
                 )
             await trio.sleep(LOOK_EVERY_S)

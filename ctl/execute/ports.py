@@ -47,7 +47,7 @@ def is_free(host: str, port: int) -> bool:
     except OSError as error:
         if error.errno == errno.EADDRNOTAVAIL:
             raise UsageError(
-                f"{host} is not an address of this machine", "--host takes one that is."
+                f"{host} is not an address of this machine", "Give --host a local address."
             ) from None
         return False
     return True
@@ -73,7 +73,7 @@ def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tup
         why = f": bus ports are {BUS_OFFSET} higher" if use.has_bus else ""
         raise UsageError(
             f"{use.option.strip('-').replace('-', ' ')} {base_port} is out of bounds for {count} nodes",
-            f"It lies between {BASE_PORT_MIN} and {last}{why}.",
+            f"It must be between {BASE_PORT_MIN} and {last}{why}.",
         )
     in_the_way = taken(host, base_port, count, has_bus=use.has_bus)
     if not in_the_way:
@@ -82,9 +82,9 @@ def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tup
         raise CtlError(
             f"in use: {', '.join(map(str, in_the_way))}"
             + (f" (or the bus port {BUS_OFFSET} higher)" if use.has_bus else ""),
-            f"Give another {use.option}, or none and free ports are picked.",
+            f"Give another {use.option}, or leave it out to pick free ports.",
         )
     for candidate in range(base_port + count, last + 1, count):
         if not taken(host, candidate, count, has_bus=use.has_bus):
             return candidate, in_the_way
-    raise CtlError(f"no {count} free ports in a row on {host}")
+    raise CtlError(f"cannot find {count} consecutive free ports on {host}")

@@ -41,7 +41,7 @@ class OwnProcesses:
         node = local_node(self._cluster, member)
         await keep(self._cluster, [node], self._fleet)
         if await local.stop([node]):
-            raise CtlError(f"{member.name} did not end when asked to")
+            raise CtlError(f"{member.name} did not exit when asked to")
 
     async def start(self, member: Member) -> None:
         assert member.address is not None, "a local node has one"
@@ -86,7 +86,7 @@ class OperatorRestarts:
                 await trio.sleep(local.READY_EVERY_S)
             return
         raise CtlError(
-            f"after the command no new process answers at {member.name}", "The command is to restart $NODE."
+            f"after the command no new process answers at {member.name}", "The command must restart $NODE."
         )
 
     async def _run_id(self, member: Member) -> str:

@@ -229,7 +229,7 @@ class Functions:
             for answer in answers:
                 if isinstance(answer.reply, ReplyError) and answer.node not in there:
                     reason = answer.reply.text.partition(", with args")[0]  # it repeats the library
-                    raise CtlError(f"{answer.node} refused a library of functions: {reason}")
+                    raise CtlError(f"{answer.node} refused a function library: {reason}")
             if len(there) < len(answers):
                 self._outcome.functions += 1
             await self._compare(library, there)
@@ -246,7 +246,7 @@ class Functions:
                 continue
             text = name.decode(errors="backslashreplace")
             if self._existing == "skip":
-                self._outcome.notes.append(f"Library {text} of functions was skipped: {there[answer.node]}.")
+                self._outcome.notes.append(f"Function library {text} was skipped: {there[answer.node]}.")
             else:
                 self._outcome.libraries[text] = there[answer.node]
             return

@@ -114,7 +114,7 @@ def _refuse_without_memory(manifest: Manifest) -> None:
     free = free_bytes()
     if free is not None and needed > free:
         raise CtlError(
-            f"a restore cannot be tested here: it needs some {needed >> 20:,} MB of memory, and "
+            f"a restore cannot be tested here: it needs about {needed >> 20:,} MB of memory, and "
             f"{free >> 20:,} MB are free",
             "Test the backup on another machine: `ctl cluster backup --verify DIR --test-restore`.",
         )
@@ -215,7 +215,7 @@ async def _serve_all_slots(fleet: Fleet, node: Address) -> None:
         while b"cluster_state:ok" not in _bytes(await fleet.call(node, "CLUSTER", "INFO")):
             await trio.sleep(local.READY_EVERY_S)
         return
-    raise CtlError(f"the node of the restore test serves nobody {START_TIMEOUT_S:g} s after its start")
+    raise CtlError(f"the node of the restore test is not ready {START_TIMEOUT_S:g} s after its start")
 
 
 def _bytes(reply: Reply) -> bytes:
@@ -249,7 +249,7 @@ async def _compare_batch(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> 
     while entries := await _different(fleet, pair, entries):
         if trio.current_time() > deadline:
             name, number = name_of(entries[0].key), len(entries)
-            more = f", and so do {count(number - 1, 'other key')}" if number > 1 else ""
+            more = f", and {count(number - 1, 'other key', 'does')} too" if number > 1 else ""
             raise BackupError(f"key {name!r} differs after it was restored{more}")
         await trio.sleep(local.READY_EVERY_S)
 

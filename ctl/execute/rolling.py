@@ -154,7 +154,7 @@ def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
         return "a node says cluster_state:fail"
     owners = snapshot.views[0].owners()
     if any(view.owners() != owners for view in snapshot.views):
-        return "nodes do not agree who owns what"
+        return "nodes disagree on the slot map"
     return ""
 
 

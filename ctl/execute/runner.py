@@ -54,7 +54,7 @@ async def run(plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float) 
                     partial(_run_in_order, steps, fleet, note) for steps in _by_node(stage.steps)
                 )
         except trio.TooSlowError:
-            text = f"not done in time, at: {stage.title}" + (f" ({missing})" if missing else "")
+            text = f"timed out at: {stage.title}" + (f" ({missing})" if missing else "")
             raise PlanStoppedError(stage.title, text, "Allow more time with --timeout.") from None
         except CtlError as error:
             raise PlanStoppedError(stage.title, error.text, error.hint, status=error.status) from error

@@ -79,7 +79,7 @@ async def mend(site: Site, step: Settle | Bump | Introduce) -> None:
             case Introduce():
                 await mender.introduce(step)
     except LinkError as error:
-        raise UnreachableError(str(error), "`ctl cluster fix` goes on when it answers again.") from error
+        raise UnreachableError(str(error), "Run `ctl cluster fix` again when the node answers.") from error
 
 
 class Mender:
@@ -122,7 +122,7 @@ class Mender:
         snapshot = await self._site.look()
         owner = snapshot.member(step.owner)
         if owner is None or owner.view is None or not owner.is_primary:
-            raise UnreachableError(f"{self._site.roster.name(step.owner)} is not a primary that answers")
+            raise UnreachableError(f"{self._site.roster.name(step.owner)} is not a reachable primary")
         waiting = SlotSet()
         for member in snapshot.primaries:
             held = member.line.slots & step.slots - owner.line.slots

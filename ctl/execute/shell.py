@@ -39,7 +39,7 @@ async def run_shell(
             said = words[-1] if words else command
             raise CtlError(f"{what} failed with status {done.returncode}: {said}")
         return
-    raise CtlError(f"{what} did not end in {timeout_s:g} s")
+    raise CtlError(f"{what} did not finish within {timeout_s:g} s")
 
 
 async def _end_session(shell: trio.Process) -> None:

@@ -104,7 +104,7 @@ class Site:
         name = self.roster.name(node)
         why = f": {member.reason}" if member is not None and member.reason else ""
         raise UnreachableError(
-            f"{name} does not answer{why}", "`ctl cluster resume` goes on when it, or its replica, does."
+            f"{name} does not answer{why}", "Run `ctl cluster resume` when the node or its replica answers."
         )
 
 

@@ -194,7 +194,7 @@ class Mover:
             await self._close(route, [*ours, *done])
         except LinkError as error:
             raise UnreachableError(
-                str(error), "`ctl cluster resume` goes on when it, or its replica, answers."
+                str(error), "Run `ctl cluster resume` when the node or its replica answers."
             ) from error
         self._on_moved(Moved(slots=len(slots)))
 
@@ -234,7 +234,7 @@ class Mover:
                     return source, target
                 await trio.sleep(AGREE_EVERY_S)
         raise CtlError(
-            f"{route.target} has not heard of epoch {source.myself.config_epoch} of {route.source}",
+            f"{route.target} has not yet seen epoch {source.myself.config_epoch} of {route.source}",
             "`ctl cluster check` says what the nodes disagree on.",
         )
 
@@ -550,13 +550,13 @@ def unheard(snapshot: ClusterSnapshot, owners: dict[str, SlotSet]) -> str | None
 def _unheard_by(view: NodeView, owners: dict[str, SlotSet], epochs: dict[str, int]) -> str | None:
     for line in view.lines:
         if line.config_epoch != epochs.get(line.node_id, line.config_epoch):
-            return f"{view.address} has not heard of epoch {epochs[line.node_id]} of {line.node_id}"
+            return f"{view.address} has not yet seen epoch {epochs[line.node_id]} of {line.node_id}"
     known = view.owners()
     everything = SlotSet()
     for owner, slots in owners.items():
         everything |= slots
         if slots - known.get(owner, SlotSet()):
-            return f"{view.address} has not heard who owns slots {_few(slots)} now"
+            return f"{view.address} does not know the new owner of slots {_few(slots)} yet"
     open_here = SlotSet([*view.myself.migrating, *view.myself.importing]) & everything
     return f"{view.address} still has slots {_few(open_here)} open" if open_here else None
 

@@ -53,7 +53,8 @@ async def start_nodes(
                 return snapshot
     except trio.TooSlowError:
         raise CtlError(
-            f"the nodes run, but after {timeout_s:g} s {missing}", "`ctl cluster check` says what is wrong."
+            f"the nodes are running, but after {timeout_s:g} s {missing}",
+            "`ctl cluster check` says what is wrong.",
         ) from None
 
 

@@ -101,7 +101,7 @@ async def undo(site: Site, step: Step, undone: Step) -> None:
 
 def _local(site: Site) -> LocalCluster:
     if site.local is None:
-        raise CtlError("this plan starts or ends processes of a local cluster", "Name it with --dir.")
+        raise CtlError("this plan starts or stops processes of a local cluster", "Name it with --dir.")
     return site.local
 
 
@@ -125,7 +125,7 @@ async def _equip(site: Site, step: Equip) -> None:
         try:
             await save(site.fleet, step.address)
         except CtlError as error:
-            site.note(f"{step.address} has these users until it ends: {error.text}.")
+            site.note(f"{step.address} will lose these users when it restarts: {error.text}.")
 
 
 async def view_of(fleet: Fleet, address: Address) -> NodeView:
@@ -149,7 +149,7 @@ async def _run(site: Site, plan: Plan) -> None:
 async def _join(site: Site, step: Join) -> None:
     newcomer = await view_of(site.fleet, step.address)
     if step.node and newcomer.myself.node_id != step.node:
-        raise CtlError(f"{step.address} is another node now than when the plan was made")
+        raise CtlError(f"{step.address} is no longer the node that the plan was made for")
     snapshot = await site.look()
     members = [view for view in snapshot.views if view.myself.node_id != newcomer.myself.node_id]
     ids = {view.myself.node_id for view in members}

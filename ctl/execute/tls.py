@@ -57,7 +57,8 @@ def tls_client(options: TlsOptions) -> TlsClient:
             context.load_verify_locations(options.ca_file, options.ca_directory)
         except OSError as bad:
             raise UsageError(
-                f"cannot use the authorities in {authorities}: {reason_of(bad)}", "--cacert takes PEM files."
+                f"cannot use the CA certificates in {authorities}: {reason_of(bad)}",
+                "--cacert takes PEM files.",
             ) from None
     else:
         context.load_default_certs()
@@ -68,7 +69,7 @@ def tls_client(options: TlsOptions) -> TlsClient:
         except OSError as bad:
             raise UsageError(
                 f"cannot use {options.certificate} with key {options.key}: {reason_of(bad)}",
-                "--cert and --key take PEM files; the key may have no pass phrase.",
+                "--cert and --key take PEM files; the key must not have a passphrase.",
             ) from None
     return TlsClient(context, options.name)
 
@@ -82,7 +83,7 @@ def tls_server(certificate: str, key: str) -> ssl.SSLContext:
     except OSError as bad:
         raise UsageError(
             f"cannot use {certificate} with key {key}: {reason_of(bad)}",
-            "Both are PEM files; the key may have no pass phrase.",
+            "Both are PEM files; the key must not have a passphrase.",
         ) from None
     return context
 
@@ -109,8 +110,8 @@ def refuse_unfit(certificate: str, key: str, authorities: str, host: str) -> Non
                 side.do_handshake()
     except OSError as bad:
         raise UsageError(
-            f"{certificate} does not fit {authorities}: {reason_of(bad)}",
-            "Nodes would refuse each other. --new-cacert names another authority.",
+            f"{certificate} cannot be verified with {authorities}: {reason_of(bad)}",
+            "Nodes would refuse each other. --new-cacert names another CA.",
         ) from None
 
 
@@ -119,7 +120,9 @@ def bundle(authorities: Sequence[str], into: Path) -> None:
     try:
         into.write_text("\n".join(Path(path).read_text().strip() for path in authorities) + "\n")
     except (OSError, UnicodeDecodeError) as error:
-        raise CtlError(f"cannot write the authorities to {into}: {error}", "Nothing was changed.") from error
+        raise CtlError(
+            f"cannot write the CA certificates to {into}: {error}", "Nothing was changed."
+        ) from error
 
 
 def _look_at(*paths: str | None) -> None:

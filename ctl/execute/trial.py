@@ -117,7 +117,9 @@ async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part) -> 
     _give_users(cluster, trial, part, step.name)
     what = f"the settings of {cluster.address(part.node)}"
     if part.giver is not None and (lacking := _memory_lacking(part.giver)):
-        site.note(f"The data of {part.giver.name} are not tried: {lacking}. Its first replica will show.")
+        site.note(
+            f"The data of {part.giver.name} is not tested until its first replica is upgraded: {lacking}."
+        )
     elif part.giver is not None:
         if part.reads_own:
             where, names = cluster.node_directory(part.node), data_files(part.settings)
@@ -136,7 +138,9 @@ async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part) -> 
         why = why.replace(f"The RDB file {file}", "the snapshot").partition(". ")[0].rstrip(".")
         key = await trio.to_thread.run_sync(_unreadable, file, why)
         more = f"`ctl cluster add-node --replica-of {part.node.port}`"
-        way = f"A replica may get them in a form that it reads: {more}." if part.reads_own else ""
+        way = (
+            f"A replica may receive the data in a format that it can read: {more}." if part.reads_own else ""
+        )
         raise CtlError(f"with {what} it {why}{key}", way) from error
     finally:
         with trio.CancelScope(shield=True):
@@ -157,7 +161,7 @@ def _give_users(cluster: LocalCluster, trial: LocalCluster, part: Part, server: 
     except OSError as error:
         raise CtlError(f"cannot copy {error.filename}: {error.strerror}") from error
     if limited and not limits_databases(server):
-        raise CtlError(f"it knows no ACL users that may use some databases only: {', '.join(limited)}")
+        raise CtlError(f"it does not support ACL users limited to certain databases: {', '.join(limited)}")
     translate([conf, kept], server)
 
 
@@ -167,7 +171,7 @@ def _memory_lacking(giver: Member) -> str:
     free = free_bytes()
     if free is None or used * 1.5 <= free:
         return ""
-    return f"they take {used >> 20:,} MB, and {free >> 20:,} MB are free"
+    return f"it needs {used >> 20:,} MB, and {free >> 20:,} MB are free"
 
 
 def _unreadable(path: Path, why: str) -> str:

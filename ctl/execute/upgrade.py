@@ -151,21 +151,22 @@ class _Turn:
         node = member.view.address
         there = await users_of(self._site.fleet, node) or {}
         if changed := [name for name in there if name in users and is_changed(users[name], there[name])]:
-            self._site.note(
-                f"{self._name} has {', '.join(changed)} as its files say, which is not as before."
-            )
+            self._site.note(f"{self._name} loaded different rules for {', '.join(changed)} from its files.")
         missing = {name: rules for name, rules in users.items() if name not in there}
         if not missing:
             return
         await give_users(self._site.fleet, node, member.server, missing)
-        names, were = ", ".join(missing), "was" if len(missing) == 1 else "were"
+        names, them = ", ".join(missing), "it" if len(missing) == 1 else "them"
         try:
             await save(self._site.fleet, node)
         except CtlError as error:
-            self._site.note(f"{self._name} has {names} again, until it ends: {error.text}.")
+            self._site.note(
+                f"ctl restored {names} on {self._name}, but only until it restarts: {error.text}."
+            )
         else:
             self._site.note(
-                f"{self._name} came back without {names}, who {were} in none of its files; now in one."
+                f"{self._name} restarted without {names}, which had never been saved; "
+                f"ctl restored and saved {them}."
             )
 
     # Restart by ctl
@@ -174,7 +175,7 @@ class _Turn:
         step = self._step
         if step.after and (found := await version_of(step.server)) != step.after:
             raise CtlError(
-                f"{step.server[0]} is not {step.after} any more, but {found or 'gone'}",
+                f"{step.server[0]} is no longer {step.after}: it is {found or 'missing'}",
                 f"Install {step.after} again.",
             )
         cluster, node = self._local()
@@ -196,7 +197,7 @@ class _Turn:
         self._site.say(f"stop {self._name}")
         if node.running and await local.stop([node], timeout_s=self._site.timeout_s, kill=kill):
             raise CtlError(
-                f"{self._name} did not end within {self._site.timeout_s:g} s of being asked to",
+                f"{self._name} did not exit within {self._site.timeout_s:g} s of being asked to",
                 f"It may be saving; see `ctl cluster logs {node.port}`.",
             )
 
@@ -234,7 +235,7 @@ class _Turn:
         name = step.after or step.server[0]
         if step.former in ((), step.server):
             raise CtlError(f"{self._name} does not work with {name}: {why.text}", why.hint) from why
-        self._site.say(f"{why.text}; {self._name} gets {step.before} back")
+        self._site.say(f"{why.text}; reverting {self._name} to {step.before}")
         try:
             await self._stop(kill=True)
             hearing = Hearing(step.node, await self._others())
@@ -327,7 +328,7 @@ class _Turn:
                 syncs, copying = _syncs(snapshot, self._step.node)
                 first_syncs = syncs if first_syncs is None else first_syncs
                 if not copying and (syncs or 0) - (first_syncs or 0) >= SYNCS_MAX:
-                    raise CtlError(f"{lacks}, though it has begun to copy it {SYNCS_MAX} times")
+                    raise CtlError(f"{lacks}, even after {SYNCS_MAX} full syncs")
                 if copying:
                     deadline_s = now_s + self._site.timeout_s
                 if now_s > deadline_s:

@@ -46,7 +46,7 @@ async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) ->
             rules = arguments_of(understood(wanted[name], server))
             await fleet.call(node, "ACL", "SETUSER", name, "reset", *rules)
     except ReplyError as error:
-        raise refused(node, "the users of the others", error) from error
+        raise refused(node, "the other nodes' ACL users", error) from error
     except LinkError as error:
         raise UnreachableError(str(error)) from error
     return given
@@ -77,7 +77,7 @@ async def save(fleet: Fleet, node: Address) -> None:
         if parse_info(text).get("config_file"):
             await fleet.call(node, "CONFIG", "REWRITE")
         elif not _value(aclfile):
-            raise CtlError(f"{node} was started without a file, so it has none to keep users and settings in")
+            raise CtlError(f"{node} was started without a config file, so it cannot save users and settings")
     except ReplyError as error:
         raise refused(node, "to save its users and settings", error) from error
     except LinkError as error:

@@ -51,9 +51,9 @@ def note_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: On
             changed[node.ran, runs] = changed.get((node.ran, runs), 0) + 1
     for (before, after), number in changed.items():
         verb = "runs" if number == 1 else "run"
-        on_event(Note(f"{count(number, 'node')} {verb} {after}, and ran {before} before."))
+        on_event(Note(f"{count(number, 'node')} now {verb} {after} instead of {before}."))
     if len(set(now.values())) > 1 and changed:
-        on_event(Note("Others do not: `ctl cluster upgrade` restarts them one after the other."))
+        on_event(Note("Other nodes run a different version: `ctl cluster upgrade` restarts them one by one."))
     seen = cluster.seen(now)
     if seen != cluster:
         local.save(seen)

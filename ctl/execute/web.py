@@ -61,7 +61,7 @@ async def listen(host: str, port: int) -> list[trio.SocketListener]:
         return await trio.open_tcp_listeners(port, host=host)
     except OSError as error:
         why = error.strerror or str(error)
-        raise CtlError(f"cannot listen on {host}:{port}: {why}", "--port takes another one.") from error
+        raise CtlError(f"cannot listen on {host}:{port}: {why}", "Choose another with --port.") from error
 
 
 def port_of(listeners: list[trio.SocketListener]) -> int:
@@ -110,10 +110,10 @@ class _Connection:
                 with trio.fail_after(IDLE_S):
                     request = await self._request()
             except h11.RemoteProtocolError as error:
-                await self._refuse(error.error_status_hint, "This is not a request that the page sends.")
+                await self._refuse(error.error_status_hint, "Invalid request.")
                 return
             except _TooLargeError:
-                await self._refuse(413, "That is more than the page sends.")
+                await self._refuse(413, "The request is too large.")
                 return
             if request is None:
                 return

@@ -173,7 +173,7 @@ def opened(snapshot: ClusterSnapshot) -> str | None:
     """A message about the first slot that a node reports as being moved; None if there is none."""
     for view in snapshot.views:
         for slot in (*view.myself.migrating, *view.myself.importing):
-            return f"slot {slot} is being moved, says {view.address}"
+            return f"{view.address} reports that slot {slot} is being moved"
     return None
 
 

@@ -52,7 +52,7 @@ def plan_certificates(
         return _configure(snapshot, current, certificates)
     if any(settings.get("tls-ca-cert-dir") for settings in current.values()):
         raise PlanError(
-            "the nodes take authorities from a directory (tls-ca-cert-dir)",
+            "the nodes read CA certificates from a directory (tls-ca-cert-dir)",
             "Put the new one there, too, and change only the certificates: leave --new-cacert out.",
         )
     between = {node: {**settings, AUTHORITY: both} for node, settings in current.items()}
@@ -64,7 +64,7 @@ def plan_certificates(
     return (
         *_configure(snapshot, current, {AUTHORITY: both}),
         Pause(
-            "the nodes trust both authorities",
+            "the nodes trust both CAs",
             f"Have your clients trust both, too: {both}. Then `{program} resume` changes the certificates.",
         ),
         *_configure(snapshot, current, certificates),

@@ -235,7 +235,7 @@ class Roster:
                 return f"{seat.address} is a replica of {other.name(found.primary)} now"
             if found.slots != seat.slots:
                 gained, lost = found.slots - seat.slots, seat.slots - found.slots
-                words = [_slots(gained, "more")] * bool(gained) + [_slots(lost, "less")] * bool(lost)
+                words = [_slots(gained, "more")] * bool(gained) + [_slots(lost, "fewer")] * bool(lost)
                 return f"{seat.address} has {' and '.join(words)}"
         return f"{next(iter(now.values())).address} is a new member" if now else None
 
@@ -309,7 +309,7 @@ def undo_of(step: Step) -> Step | None:
             return Restart(step.node, step.former, step.server, step.command, step.after, step.before)
         case Settle() | Bump() | Introduce():
             raise PlanError(
-                "a repair cannot be undone: what was broken would be broken again",
+                "a repair cannot be undone: that would break the cluster again",
                 "`ctl cluster resume` finishes it.",
             )
         case Leave() | Stop():

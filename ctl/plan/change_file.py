@@ -86,17 +86,17 @@ def parse(text: str) -> Change:
     try:
         document = json.loads(text)
     except ValueError as error:
-        raise damaged(f"it is no JSON: {error}") from error
+        raise damaged(f"it is not valid JSON: {error}") from error
     return change_of(document)
 
 
 def change_of(document: object) -> Change:
     """The inverse of `to_json`. Raises PlanError as `parse` does."""
     if not isinstance(document, dict) or "format" not in document:
-        raise damaged("it is not a plan of ctl")
+        raise damaged("it is not a ctl plan")
     if document["format"] != FORMAT:
         raise PlanError(
-            f"the plan has format {document['format']!r}, this ctl knows {FORMAT}",
+            f"the plan has format {document['format']!r}, but this ctl reads format {FORMAT}",
             "Run it with the ctl that made it, or make a new one.",
         )
     if document.get("checksum") != _checksum(document):

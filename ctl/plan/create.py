@@ -132,7 +132,7 @@ def plan_create(layout: Layout) -> Plan:
             Stage("assign epochs and slots", tuple(_identities(layout))),
             Stage("join", tuple(_introductions(layout.nodes))),
             Stage("attach replicas", (*_attachments(layout), _acquaintance(layout))),
-            Stage("spread the map", tuple(_reintroductions(layout.nodes))),
+            Stage("propagate the slot map", tuple(_reintroductions(layout.nodes))),
             Stage("agree", (_agreement(layout),)),
             Stage("synchronise replicas", (_synchronised(layout),)),
         ),
@@ -191,7 +191,7 @@ def _acquaintance(layout: Layout) -> Await:
 
 def _agreement(layout: Layout) -> Await:
     return Await(
-        "every node says cluster_state:ok and gives the same map",
+        "every node says cluster_state:ok and has the same slot map",
         tuple(node.address for node in layout.nodes),
         lambda snapshot: disagreement(layout, snapshot),
     )
@@ -223,7 +223,7 @@ def _view_unmet(layout: Layout, view: NodeView) -> str | None:
             return f"{view.address} does not know the slots of {shard.primary.address}"
         for replica in shard.replicas:
             if known[replica.myself.node_id].primary_id != primary_id:
-                return f"{view.address} has not heard that {replica.address} is a replica"
+                return f"{view.address} does not know yet that {replica.address} is a replica"
     if not all(map(heard, view.others)):
         return f"{view.address} is still connecting to others"
     return None if view.state_ok else f"{view.address} says cluster_state:fail"

@@ -44,7 +44,7 @@ def memory_limit(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "no-maxmemory",
-            f"maxmemory is 0, no limit, on {everywhere(examination, unlimited)}",
+            f"maxmemory is 0 (no limit) on {everywhere(examination, unlimited)}",
             "When memory runs out the kernel kills the node, and later its replica too.",
             ids(unlimited),
             "Leave a quarter of the machine for copies made while saving: "
@@ -87,7 +87,7 @@ def persistence(examination: Examination) -> Iterator[Finding]:
         ("warning", "aof-rewrite-failed", "aof_last_bgrewrite_status", "the last AOF rewrite failed on"),
     )
     whys = {
-        "bgsave-failed": "A restart goes back to an older snapshot; with stop-writes-on-bgsave-error writes"
+        "bgsave-failed": "A restart would load an older snapshot; with stop-writes-on-bgsave-error writes"
         " are refused meanwhile.",
         "aof-write-failed": "Writes are refused, or a restart loses them.",
         "aof-rewrite-failed": "The append-only file keeps growing, and restarts take longer.",
@@ -151,8 +151,8 @@ def durability(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "info",
             "no-spare-replica",
-            f"writes to {everywhere(examination, bound)} need all of their replicas",
-            "If a replica fails, writes are refused, or with min-replicas-policy degrade not confirmed.",
+            f"writes to {everywhere(examination, bound)} must be confirmed by every replica",
+            "If a replica fails, writes are refused, or go unconfirmed with min-replicas-policy degrade.",
             ids(bound),
             "Add another replica to each: ctl cluster add-node HOST:PORT --replica-of NODE",
         )
@@ -167,9 +167,10 @@ def access(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "error",
             "open-to-network",
-            f"{everywhere(examination, exposed)} accept anybody who can reach the port",
-            "The default user needs no password and protected mode is off: all keys can be read, changed and"
-            " dropped, and configuration with them.",
+            f"{everywhere(examination, exposed)} accept{'s' if len(exposed) == 1 else ''} anybody "
+            "who can reach the port",
+            "The default user needs no password and protected mode is off: anybody can read, change and"
+            " delete all keys, and change the configuration.",
             ids(exposed),
             "ctl cluster set-config masterauth PASSWORD requirepass PASSWORD",
         )
@@ -191,7 +192,8 @@ def access(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "info",
             "protected-mode-off",
-            f"protected-mode is off on {everywhere(examination, unprotected)}, which listen beyond loopback",
+            "protected-mode is off, and bind is not limited to loopback, on "
+            f"{everywhere(examination, unprotected)}",
             "Only the password keeps strangers out.",
             ids(unprotected),
             "ctl cluster set-config protected-mode yes, and bind to the addresses that clients use",
@@ -223,8 +225,8 @@ def output_limits(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "unlimited-output",
-            f"the output of {kind} clients has no limit on {everywhere(examination, members)}",
-            "One that reads too slowly can fill the node's memory.",
+            f"the output buffer of {kind} clients has no limit on {everywhere(examination, members)}",
+            "A client that reads too slowly can fill the node's memory.",
             ids(members),
             f"ctl cluster set-config client-output-buffer-limit '{kind} 256mb 64mb 60'",
         )

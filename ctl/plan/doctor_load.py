@@ -30,7 +30,7 @@ BIG_KEY_BYTES = 10 * MIB
 BIG_KEY_NOTED_BYTES = MIB
 HOT_FREQUENCY = 100
 LISTED_KEYS = 5
-SINCE = "since it started or CONFIG RESETSTAT"
+SINCE = "since start-up or CONFIG RESETSTAT"
 
 
 def memory_use(examination: Examination) -> Iterator[Finding]:
@@ -72,7 +72,7 @@ def fragmentation(examination: Examination) -> Iterator[Finding]:
         if ratio is None or used is None:
             continue
         if ratio > FRAGMENTATION_RATIO and used * (ratio - 1) > FRAGMENTATION_FLOOR_BYTES:
-            wasted[member] = f"{ratio:.2f}, {size(used * (ratio - 1))} beside the data"
+            wasted[member] = f"{ratio:.2f}, {size(used * (ratio - 1))} of overhead"
         elif 0 < ratio < SWAPPED_RATIO and used > FRAGMENTATION_FLOOR_BYTES:
             swapped[member] = f"{ratio:.2f}"
     if wasted:
@@ -82,7 +82,7 @@ def fragmentation(examination: Examination) -> Iterator[Finding]:
             f"the process uses much more memory than its data on {told(wasted)}",
             "The kernel counts the whole process, so it may kill the node below maxmemory.",
             ids(list(wasted)),
-            "ctl cluster call MEMORY PURGE; activedefrag yes where there is one; else fail over, restart",
+            "ctl cluster call MEMORY PURGE; activedefrag yes if supported; else fail over and restart",
         )
     if swapped:
         yield Finding(
@@ -160,7 +160,7 @@ def forks(examination: Examination) -> Iterator[Finding]:
             yield Finding(
                 _severity(severity),
                 "slow-fork",
-                f"the last fork took long on {told(slow)}",
+                f"the last fork was slow on {told(slow)}",
                 "No command runs during a fork. Every snapshot, rewrite and full synchronisation needs one.",
                 ids(list(slow)),
                 "Turn off transparent huge pages, use more and smaller shards, save on replicas only.",
@@ -219,7 +219,7 @@ def large_commands(examination: Examination) -> Iterator[Finding]:
             f"{member.name} logged {count(len(recent), 'command')} with a large request or reply in the last"
             f" hour ({often}); the largest was {'a reply to' if worst.is_reply else 'a'} {worst.name} of"
             f" {size(worst.size_bytes)}",
-            "All of it is in the node's memory at once, and that client hears nothing else meanwhile.",
+            "All of it is in the node's memory at once, and that client gets no other reply meanwhile.",
             (member.node_id,),
             f"ctl cluster call --node {member.name} COMMANDLOG GET 10 {kind}",
         )
@@ -237,8 +237,8 @@ def big_keys(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning" if largest >= BIG_KEY_BYTES else "info",
             "big-keys",
-            f"{len(sized)} of {count(len(keys), 'sampled key')} on {member.name} take 1 MiB or more:"
-            f" {listed}",
+            f"{len(sized)} of {count(len(keys), 'sampled key')} on {member.name}"
+            f" {'takes' if len(sized) == 1 else 'take'} 1 MiB or more: {listed}",
             "Reading, deleting or moving a big key blocks the node, and a slot cannot be split.",
             (member.node_id,),
             "Spread the value over several keys; delete with UNLINK.",
@@ -256,8 +256,8 @@ def hot_keys(examination: Examination) -> Iterator[Finding]:
             yield Finding(
                 "info",
                 "hot-keys",
-                f"{len(hot)} of {count(len(keys), 'sampled key')} on {member.name} are hot"
-                f" (LFU counter of 255): {listed}",
+                f"{len(hot)} of {count(len(keys), 'sampled key')} on {member.name}"
+                f" {'is' if len(hot) == 1 else 'are'} hot (LFU counter, out of 255): {listed}",
                 "A key is served by one shard, so more shards do not help.",
                 (member.node_id,),
                 "Cache it in clients (CLIENT TRACKING), read it from replicas, or keep copies of it.",

@@ -103,7 +103,7 @@ def _plan(
         return Drill(kind, title, (victim,), everybody, lasts_s, fears, by_sentinels=by_sentinels)
     if kind == "pause":
         victim = _one_primary(snapshot, named)
-        title = f"stop {victim.name} for {lasts_s:g} s, and let it go on"
+        title = f"pause {victim.name} for {lasts_s:g} s, then resume it"
         fears = _fears(snapshot, victim, by_sentinels=by_sentinels)
         drill = Drill(kind, title, (victim,), everybody, lasts_s, fears, by_sentinels=by_sentinels)
         if lasts_s * 1000 <= node_timeout_ms:
@@ -125,7 +125,7 @@ def _plan(
 def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
     """The named node, else the first primary with slots and a replica, else the first with slots."""
     if len(named) > 1:
-        raise UsageError("one node is harmed at a time", "Name one.")
+        raise UsageError("this drill takes only one node", "Name one.")
     if named:
         return named[0]
     owners = [member for member in snapshot.primaries if member.line.slots]
@@ -141,7 +141,7 @@ def _fears(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> 
     fears = [] if is_durable(snapshot) and not by_sentinels else [_LOSS]
     if not snapshot.replicas_of(victim.node_id):
         what = "all keys" if by_sentinels else "its slots"
-        fears.append(f"{victim.name} has no replica: {what} are unavailable for all that time.")
+        fears.append(f"{victim.name} has no replica: {what} are unavailable during the fault.")
     owners = sum(bool(member.line.slots) for member in snapshot.primaries)
     if 2 * (owners - 1) <= owners and not by_sentinels:
         fears.append("Without it no majority of primaries is left to elect a replica.")
@@ -158,21 +158,21 @@ def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) 
     for side in sides:
         for member in side:
             if member.node_id in placed:
-                raise UsageError(f"{member.name} is named twice among the sides")
+                raise UsageError(f"{member.name} is named twice in --side")
             placed = {**placed, member.node_id: 1}
     rest = tuple(member for member in snapshot.members if member.node_id not in placed)
     if rest:
         sides.append(rest)
     if len(sides) < 2:
-        raise UsageError("a partition has two sides or more", "Name one side: the rest is the other.")
+        raise UsageError("a partition needs at least two sides", "Name one side; the rest form the other.")
     risks = []
     drill = Drill("partition", "", tuple(m for side in sides for m in side), tuple(sides), lasts_s, ())
     for at, side in enumerate(sides):
         owners = [member for member in side if member.line.slots]
         if owners and at != drill.majority and not is_durable(snapshot):
             risks.append(
-                f"{names(owners)} goes on acknowledging writes of clients on its side until it notices (the "
-                "node time-out); they are lost where a replica on the other side is promoted."
+                f"{names(owners, 'keeps')} acknowledging writes from clients on the same side until the node "
+                "time-out; these writes are lost if a replica on the other side is promoted."
             )
     if drill.majority is None:
         risks.append("No side has a majority of the primaries: all stop serving.")

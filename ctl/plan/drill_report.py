@@ -90,7 +90,7 @@ def judge(
         counted = [each for each in outages if each.expected]
         worst = max((each.longest_ms for each in counted), default=0.0)
         endless = any(not each.over for each in counted)
-        found = f"{worst:.0f} ms" + (", and not over" if endless else "")
+        found = f"{worst:.0f} ms" + (", still ongoing" if endless else "")
         passed = worst <= limits.unavailable_ms and not endless
         verdict.append(
             Judgement("longest time without a write", f"{limits.unavailable_ms:g} ms", found, passed)

@@ -60,9 +60,9 @@ _SAYINGS: tuple[tuple[Kind, str], ...] = (
     ("demoted", "+convert-to-slave"),
 )
 _FLAGS: tuple[tuple[str, Kind, str], ...] = (
-    ("s_down", "sdown", "misses the primary"),
-    ("o_down", "odown", "a quorum misses the primary"),
-    ("failover_in_progress", "election", "begins a fail-over"),
+    ("s_down", "sdown", "considers the primary down"),
+    ("o_down", "odown", "a quorum considers the primary down"),
+    ("failover_in_progress", "election", "starts a fail-over"),
 )
 _SEEN: Mapping[str, Kind] = {"suspected": "pfail", "failed": "fail", "recovered": "cleared", "state": "state"}
 
@@ -114,7 +114,7 @@ def sentinel_marks(before: Sequence[SentinelView], now: Sequence[SentinelView]) 
     for view in now:
         old = named.get(view.address)
         if old and view.primary and (new := address_of(view.primary)) != old:
-            yield Mark(0.0, str(view.address), "named", f"names {new} in place of {old}", "poll")
+            yield Mark(0.0, str(view.address), "named", f"reports {new} as primary instead of {old}", "poll")
 
 
 def _kind(text: str) -> Kind | None:
@@ -180,7 +180,7 @@ def write_marks(outages: Iterable[Outage], out_of_reach: Collection[str]) -> Ite
     served = [each for each in outages if each.expected]
     for each in served:
         if each.resumed_ms is not None and each.shard in out_of_reach:
-            text = f"the first write to {each.shard} is accepted again"
+            text = f"{each.shard} accepts writes again"
             yield Mark(each.resumed_ms, each.resumed_by, "write", text, "clients")
     worst = max(served, key=lambda each: each.longest_ms, default=None)
     if worst is not None and worst.over:

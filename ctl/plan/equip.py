@@ -44,8 +44,8 @@ def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
     _, libraries = _compared(inspection, [m for m in members if m.is_primary], lambda facts: facts.functions)
     own = sorted(has.keys() - same.keys() - {*unsure})
     risks = [
-        f"ACL users that are not the same on all nodes are not given to it: {_list(unsure)}; {WHERE}.",
-        f"Function libraries that differ between primaries are not given to it: {_list(libraries)}; {WHERE}.",
+        f"ACL users that differ between nodes are not copied: {_list(unsure)}; {WHERE}.",
+        f"Function libraries that differ between primaries are not copied: {_list(libraries)}; {WHERE}.",
         f"It has ACL users that the others lack: {_list(own)}.",
     ]
     told = [risk for risk, names in zip(risks, (unsure, libraries, own), strict=True) if names]
@@ -76,7 +76,7 @@ def _other_settings(others: Sequence[Mapping[str, str]], own: Mapping[str, str])
         if SHARED.fullmatch(name) and len(theirs) == 1 and value not in theirs:
             [common] = theirs
             yield (
-                f"{name} is not what the others have"
+                f"{name} differs from the other nodes"
                 if SECRET.fullmatch(name)
                 else f"{name} is {value or EMPTY} there, and {common or EMPTY} on the others"
             )

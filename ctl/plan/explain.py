@@ -142,17 +142,17 @@ def _hashing(key: bytes) -> list[Statement]:
     if end > start + 1 >= 1:
         hashed = key[start + 1 : end]
         tag = f"The key {shown(key)} has the hash tag {shown(hashed)}, and only that is hashed."
-        text, evidence = tag, "it stands between the first { and the first } after it"
+        text, evidence = tag, "it is between the first { and the first } after it"
     elif start >= 0:
-        text = f"All of the key {shown(key)} is hashed: its braces make no hash tag."
-        evidence = "nothing stands between them" if end == start + 1 else "no } follows the first {"
+        text = f"All of the key {shown(key)} is hashed: its braces do not form a hash tag."
+        evidence = "there is nothing between them" if end == start + 1 else "no } follows the first {"
     else:
         text, evidence = f"The key {shown(key)} has no hash tag, so all of it is hashed.", "it has no {"
     crc = crc_hqx(hashed, 0)
     return [
         Statement(text, (evidence,)),
         Statement(
-            f"That makes slot {key_slot(key)}.",
+            f"It hashes to slot {key_slot(key)}.",
             (f"CRC16 of {shown(hashed)} is {crc}, modulo {SLOT_COUNT} that is {key_slot(key)}",),
         ),
     ]
@@ -163,7 +163,7 @@ def _ownership(inspection: Inspection, slot: int) -> list[Statement]:
     opinions = _opinions(snapshot, slot)
     if owner is None:
         blamed = [
-            f"{names(viewers)} give{'s' if len(viewers) == 1 else ''} it to {_name(snapshot, node_id)}"
+            f"{names(viewers, 'assigns')} it to {_name(snapshot, node_id)}"
             for node_id, viewers in opinions.items()
             if node_id
         ]
@@ -172,7 +172,7 @@ def _ownership(inspection: Inspection, slot: int) -> list[Statement]:
         return [Statement(text, (*blamed, action), "bad")]
     statements = [
         Statement(
-            f"Slot {slot} is owned by {owner.name}, with configuration epoch {owner.line.config_epoch}.",
+            f"Slot {slot} is owned by {owner.name}, with config epoch {owner.line.config_epoch}.",
             _agreement(snapshot, owner, opinions),
             "plain" if owner.healthy else "bad",
         )
@@ -182,7 +182,7 @@ def _ownership(inspection: Inspection, slot: int) -> list[Statement]:
         epochs = ", ".join(f"{member.name} with epoch {member.line.config_epoch}" for member in rivals)
         statements.append(Statement(f"It is claimed by {epochs} as well; the larger epoch wins.", (), "bad"))
     if not owner.healthy:
-        why = owner.reason or f"{count(len(owner.failed_by), 'node')} flag it as failed"
+        why = owner.reason or f"{count(len(owner.failed_by), 'node', 'flags')} it as failed"
         action = f"`ctl cluster explain --node {owner.name}` says more"
         statements.append(Statement("Its owner is down.", (why, action), "bad"))
     return [*statements, _replicas(inspection, owner)]
@@ -204,13 +204,13 @@ def _agreement(
     asked = sum(map(len, opinions.values()))
     agreeing = opinions.get(owner.node_id, [])
     lines = [
-        f"{len(agreeing)} of {count(asked, 'node')} that answer "
+        f"{len(agreeing)} of {count(asked, 'reachable node')} "
         f"say{'s' if len(agreeing) == 1 else ''} so (CLUSTER NODES)"
     ]
     for node_id, viewers in opinions.items():
         if node_id != owner.node_id:
-            whom = _name(snapshot, node_id) if node_id else "nobody"
-            lines.append(f"{names(viewers)} say{'s' if len(viewers) == 1 else ''} {whom}")
+            whom = _name(snapshot, node_id) if node_id else "it has no owner"
+            lines.append(f"{names(viewers, 'says')} {whom}")
     return tuple(lines)
 
 
@@ -222,7 +222,7 @@ def _name(snapshot: ClusterSnapshot, node_id: str) -> str:
 def _replicas(inspection: Inspection, owner: Member) -> Statement:
     replicas = inspection.snapshot.replicas_of(owner.node_id)
     if not replicas:
-        return Statement("No replica could take over.", (f"nobody follows {owner.name}",), "bad")
+        return Statement("No replica could take over.", (f"{owner.name} has no replica",), "bad")
     evidence = tuple(f"{replica.name}: {_step(inspection.snapshot, replica)}" for replica in replicas)
     return Statement(f"Its replica{'s are' if len(replicas) > 1 else ' is'} {names(replicas)}.", evidence)
 
@@ -245,15 +245,13 @@ def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> l
         ):
             if slot in ends:
                 other = _name(snapshot, ends[slot])
-                told.append(f"{member.name} {way.lower()} it {word} {other}")
-                evidence.append(
-                    f"{member.name}: {way}, {count(counts.get(member.node_id, 0), 'key')} of it there"
-                )
+                told.append(f"{member.name} is {way.lower()} it {word} {other}")
+                evidence.append(f"{member.name}: {way}, {count(counts.get(member.node_id, 0), 'key')} there")
     statements = []
     if told:
         statements.append(
             Statement(
-                f"It is open: {'; '.join(told)}. Clients are sent to the target for keys that have left.",
+                f"It is open: {'; '.join(told)}. Clients are sent to the target for keys that have moved.",
                 (*evidence, "`ctl cluster fix` finishes a move that was interrupted"),
                 "bad" if len(told) < 2 else "plain",
             )
@@ -265,7 +263,7 @@ def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> l
                     f"An atomic migration of it to {_name(snapshot, job.target_id)} is in state {job.state}."
                 )
                 statements.append(Statement(text, (f"job {job.name} at {view.address}",)))
-    return statements or [Statement("No move of it is under way.")]
+    return statements or [Statement("It is not being moved.")]
 
 
 def _ranges(text: str) -> SlotSet:
@@ -275,12 +273,12 @@ def _ranges(text: str) -> SlotSet:
 
 def _keys(inspection: Inspection, counts: Mapping[str, int]) -> list[Statement]:
     held = [
-        f"{_name(inspection.snapshot, node_id)} holds {count(number, 'key')} of it"
+        f"{_name(inspection.snapshot, node_id)} holds {count(number, 'key')} in it"
         for node_id, number in counts.items()
         if number
     ]
     if not held:
-        return [Statement("No primary that answers holds a key of it.", ("CLUSTER COUNTKEYSINSLOT",))]
+        return [Statement("No reachable primary holds a key in it.", ("CLUSTER COUNTKEYSINSLOT",))]
     return [Statement(f"{'; '.join(held)}.", ("CLUSTER COUNTKEYSINSLOT",))]
 
 
@@ -295,7 +293,7 @@ def _existence(inspection: Inspection, owner: Member | None, copies: Sequence[Ke
             name = _name(snapshot, copy.node_id)
             text = f"The key is on {name}: {_value(copy)}."
             if not lives:
-                value = " and does not let it be read" if copy.kind == UNREAD else f": {_value(copy)}"
+                value = " and refuses to read it" if copy.kind == UNREAD else f": {_value(copy)}"
                 text = f"A key of that name is on {name}, which does not own its slot{value}."
             statements.append(
                 Statement(text, ("TYPE, PTTL, OBJECT ENCODING, MEMORY USAGE",), "plain" if lives else "bad")

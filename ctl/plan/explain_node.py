@@ -45,12 +45,12 @@ def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, i
 
 
 def _identity(inspection: Inspection, member: Member) -> Iterator[Statement]:
-    source = "its own report" if member.view else "what the others know of it"
+    source = "its own report" if member.view else "the other nodes' reports"
     evidence = (f"node id {member.node_id}", f"{source} (CLUSTER NODES)")
     if member.is_primary:
         what = f"a primary with {count(len(member.line.slots), 'slot')}"
         slots = f" ({shortened(member.line.slots, 3)})" if member.line.slots else ""
-        epoch = f" and configuration epoch {member.line.config_epoch}"
+        epoch = f" and config epoch {member.line.config_epoch}"
         yield Statement(f"{member.name} is {what}{slots}{epoch}.", evidence)
         return
     primary = inspection.snapshot.member(member.line.primary_id or "")
@@ -67,7 +67,7 @@ def _answering(member: Member) -> Iterator[Statement]:
     yield Statement("It answers ctl.", (up,), "good")
     if info.get("loading") == "1":
         evidence = f"loading:1, {info.get('loading_loaded_perc', '?')} % read"
-        yield Statement("It is loading its data and refuses commands until then.", (evidence,), "bad")
+        yield Statement("It is loading its data and refuses commands until it is done.", (evidence,), "bad")
 
 
 def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Iterator[Statement]:
@@ -83,7 +83,8 @@ def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]
     ]
     asked = f"{count(len(inspection.voters), 'primary', 'has')} slots, so a majority is {majority}"
     if member.failed_by:
-        text = f"It is FAIL: {len(member.failed_by)} of {count(len(views), 'node')} consider it failed."
+        consider = "considers" if len(member.failed_by) == 1 else "consider"
+        text = f"It is FAIL: {len(member.failed_by)} of {count(len(views), 'node')} {consider} it failed."
         yield Statement(text, (*evidence, *counted, asked), "bad")
         if member.reachable:
             yield Statement(
@@ -94,13 +95,14 @@ def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]
         accusing = len(member.suspected_by & voters)
         text = (
             f"It is suspected (PFAIL) by {count(len(member.suspected_by), 'node')}, {accusing} of them with a"
-            f" vote; it is not FAIL before {majority} of these agree."
+            f" vote; it becomes FAIL when {count(majority, 'voter', 'agrees')}."
         )
         yield Statement(text, (*evidence, *counted, asked), "bad")
     else:
         links = sum(1 for _, line in about if line.link_up)
         yet = "" if member.reachable else " yet"
-        text = f"No node considers it failed{yet}. {links} of {count(len(views), 'node')} have a link to it."
+        linked = f"{links} of {count(len(views), 'node')} {'has' if links == 1 else 'have'} a link to it"
+        text = f"No node considers it failed{yet}. {linked}."
         yield Statement(text, tuple(evidence), "good" if links == len(views) else "plain")
     if strangers := [view for view in views if member.node_id not in {line.node_id for line in view.lines}]:
         unknown = ", ".join(str(view.address) for view in strangers)
@@ -198,9 +200,9 @@ def _candidacy(inspection: Inspection, replica: Member, primary: Member) -> Iter
     ]
     evidence = [f"replication offset {replica.replication_offset}"]
     if ahead:
-        evidence.append(f"{names(ahead)} {'has' if len(ahead) == 1 else 'have'} received more and asks first")
+        evidence.append(f"{names(ahead, 'has')} received more and will ask for votes first")
     timeout_ms = _timeout_ms(inspection, replica)
-    evidence.append(f"a vote that failed is tried again after {timeout_ms * 4 / 1000:g} s (4 × node timeout)")
+    evidence.append(f"a failed election is retried after {timeout_ms * 4 / 1000:g} s (4 × node timeout)")
     yield Statement(
         f"Nothing prevents {replica.name} from being elected. It may happen any moment.",
         (*evidence, f"`ctl cluster failover {replica.name} --force` does it now"),
@@ -242,14 +244,14 @@ def _obstacles(
         return
     facts = inspection.facts_of(replica)
     if "nofailover" in replica.line.flags or _is_on(facts.config, "no-failover"):
-        yield Statement("it is told never to be", ("cluster-replica-no-failover yes",))
+        yield Statement("it is configured never to fail over", ("cluster-replica-no-failover yes",))
     if error := stream_error(replica):
         yield Statement("it lacks writes that it could not apply", (f"master_stream_error:{error}",))
     if failed:
         line = next((line for line in replica.view.lines if line.node_id == primary.node_id), None)
         if line is not None and not line.failed:
             flags = ",".join(sorted(line.flags))
-            yield Statement(f"{primary.name} is not FAIL in its own eyes", (f"its flags there: {flags}",))
+            yield Statement(f"it does not see {primary.name} as FAIL", (f"flags that it sees: {flags}",))
     yield from _stale(inspection, replica)
     voters = [line for line in replica.view.lines if line.is_primary and line.slots]
     able = [line for line in voters if not (line.failed or line.suspected) and line.link_up]
@@ -260,7 +262,7 @@ def _obstacles(
         lost = [str(line.address or line.node_id[:8]) for line in voters if line not in able]
         yield Statement(
             f"it could get {count(len(able), 'vote')} of the {needed} that are needed",
-            (f"primaries with slots: {len(voters)}", f"without a vote for it: {', '.join(lost)}"),
+            (f"primaries with slots: {len(voters)}", f"cannot vote for it: {', '.join(lost)}"),
         )
 
 
@@ -286,7 +288,7 @@ def _stale(inspection: Inspection, replica: Member) -> Iterator[Statement]:
     age_ms = max(0, int(down) * 1000 - timeout_ms) if down.isdecimal() else 0
     if age_ms > limit_ms:
         yield Statement(
-            f"its data is {age_ms / 1000:g} s old, and {limit_ms / 1000:g} s are allowed",
+            f"its data is {age_ms / 1000:g} s old, and the limit is {limit_ms / 1000:g} s",
             (
                 f"master_link_down_since_seconds:{down}, less the node timeout",
                 f"allowed: cluster-replica-validity-factor {factor} × cluster-node-timeout {timeout_ms} ms"

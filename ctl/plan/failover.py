@@ -13,6 +13,7 @@ from typing import Literal
 
 from ctl.plan.steps import ArgumentError, PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member
+from ctl.text import count
 from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
@@ -47,7 +48,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         refuse_without_majority(snapshot)
     if mode == "graceful" and not primary.healthy:
         raise SilentError(
-            f"its primary {primary.name} does not answer, so a graceful fail-over cannot be agreed with it",
+            f"its primary {primary.name} does not answer, so a graceful fail-over is not possible",
             "Use --force. Writes that the replica has not received are lost.",
         )
     if mode == "graceful" and replica.link_state != "up":
@@ -72,7 +73,8 @@ def refuse_without_majority(snapshot: ClusterSnapshot) -> None:
     ]
     commands = " and ".join(f"`ctl cluster failover {name} --takeover`" for name in successors[:missing])
     raise SilentError(
-        f"{len(silent)} of {len(voters)} primaries do not answer, so no replica can be elected",
+        f"{len(silent)} of {count(len(voters), 'primary')} {'does' if len(silent) == 1 else 'do'} not "
+        "answer, so no replica can be elected",
         f"Start them again, or: {commands} (writes that the replica has not received are lost)."
         if len(successors) >= missing
         else "Start them again: they have too few replicas that answer.",
@@ -95,7 +97,8 @@ def find_one(snapshot: ClusterSnapshot, name: str) -> Member:
         )
     if len(found) > 1:
         raise ArgumentError(
-            f"{name} may mean {', '.join(m.name for m in found)}", "Give the whole address or ID."
+            f"{name} is ambiguous: it matches {', '.join(m.name for m in found)}",
+            "Give the whole address or ID.",
         )
     return found[0]
 

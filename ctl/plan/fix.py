@@ -180,7 +180,7 @@ class _Planner:
                     reason = f"it shares epoch {member.line.config_epoch} with {members[0].name}"
                     bumps[member.node_id] = Bump(member.node_id, reason)
         for member, slots in self._unheard_claims().items():
-            reason = f"others do not believe its claim to slots {shortened(slots)}"
+            reason = f"other nodes reject its claim to slots {shortened(slots)}"
             bumps.setdefault(member.node_id, Bump(member.node_id, reason))
         return list(bumps.values())
 
@@ -217,7 +217,7 @@ class _Planner:
         if losers:
             self._leave(
                 "disputed-slots",
-                f"{names(claims)} claim slot {slot} and hold keys of it; the loser may delete its own",
+                f"{names(claims)} claim slot {slot} and hold keys in it; the loser may delete its own",
                 "Back up the keys of one of them first, then CLUSTER DELSLOTS there.",
                 SlotSet([slot]),
             )
@@ -242,12 +242,12 @@ class _Planner:
         if owner in self._forgotten:
             owner = None
         if silent := self._silent(slot):
-            return _Verdict(None, f"{silent.name} has a part in it and does not answer")
+            return _Verdict(None, f"{silent.name} is involved and does not answer")
         if owner is None:
             if len(importing) == 1:
                 name = importing[0].name
                 return _Verdict(importing[0], f"the move to {name} was stopped in its last step")
-            return _Verdict(None, "it has no owner, and more than one node imports it, or none")
+            return _Verdict(None, "it has no owner, and either no node or several nodes import it")
         aims = {owner.line.migrating.get(slot, ""), *(m.node_id for m in importing)}
         targets = [m for m in self._snapshot.primaries if m.node_id in aims and m != owner]
         if len(targets) == 1:
@@ -256,12 +256,12 @@ class _Planner:
                 owner.node_id
             )
             if inspection.facts_of(target).keys_of(slot):
-                return _Verdict(target, f"{target.name} has keys of it already")
+                return _Verdict(target, f"{target.name} already has some of its keys")
             if both:
-                return _Verdict(target, f"{owner.name} and {target.name} both have it open for each other")
+                return _Verdict(target, f"{owner.name} and {target.name} both have it open for this move")
         if len(targets) > 1:
-            return _Verdict(owner, f"{names(targets)} all want it, so it stays with {owner.name}")
-        return _Verdict(owner, f"nothing has left {owner.name}")
+            return _Verdict(owner, f"{names(targets)} are all targets, so it stays with {owner.name}")
+        return _Verdict(owner, f"no key has left {owner.name}")
 
     def _silent(self, slot: int) -> Member | None:
         """An unreachable member that is the owner, source or target of the open slot."""
@@ -288,7 +288,7 @@ class _Planner:
         if not self._wishes.cover_uncovered:
             self._leave(
                 "uncovered-slots",
-                f"slots {shortened(missing)} have no owner; whether their keys are lost is not known here",
+                f"slots {shortened(missing)} have no owner; ctl cannot tell whether their keys are lost",
                 "Bring back the node that had them, or assign them: --cover-uncovered",
                 missing,
             )
@@ -302,7 +302,7 @@ class _Planner:
             if m.reachable and not m.failed_by and m not in self._forgotten
         ]
         if not primaries:
-            raise PlanError("no primary answers that could take the slots")
+            raise PlanError("no reachable primary can take the slots")
         load = {member: len(member.line.slots) for member in primaries}
         groups: dict[tuple[Member, str], list[int]] = {}
         for first, last in missing.ranges():
@@ -338,7 +338,7 @@ class _Planner:
                     self._leave(
                         "foreign-keys",
                         f"{holder.name} holds keys of slot {slot}, whose owner {owner.name} does not answer",
-                        "Look again when it does.",
+                        "Try again when it answers.",
                         SlotSet([slot]),
                     )
         for collision in self._collisions:
@@ -346,13 +346,13 @@ class _Planner:
             if owner and collision.slot in groups.get(owner.node_id, ()) and not self._wishes.keep:
                 self._leave(
                     "foreign-keys",
-                    f"key {collision.key!r} of slot {collision.slot} is on {self._holders(collision)}; unless"
-                    " both are found to be the same, both stay",
+                    f"key {collision.key!r} of slot {collision.slot} is on {self._holders(collision)}; both"
+                    " copies stay unless they are identical",
                     "--keep source | target | newer",
                     SlotSet([collision.slot]),
                 )
         return [
-            self._settle(owner, sorted(slots), "other nodes hold keys of them")
+            self._settle(owner, sorted(slots), "other nodes hold keys in them")
             for owner, slots in groups.items()
         ]
 
@@ -397,8 +397,8 @@ class _Planner:
             yield f"{member.name} is forgotten permanently{lost}."
         if any(step.reason == "no node has keys in them" for step in settles):
             yield (
-                "Slots that nobody holds keys of become writable; should their old owner return, clients"
-                " cannot reach its keys of them, and redis-server and valkey-server delete them."
+                "Slots with no known keys become writable. If their old owner returns, its keys in them"
+                " are unreachable, and redis-server and valkey-server delete them."
             )
         colliding_keys = sum(1 for each in self._collisions if not each.same)
         if colliding_keys and self._wishes.keep:
@@ -415,7 +415,7 @@ class _Planner:
 
 def _kept(keep: Keep) -> str:
     return {
-        "source": "copy on the node that a key moves from",
+        "source": "copy on the source node",
         "target": "copy on the owner",
         "newer": "copy used last",
     }.get(keep, "")

@@ -35,7 +35,7 @@ def neediest(
     """
     able = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != but]
     if not able:
-        raise PlanError("no primary with slots answers, so a replica has none to follow")
+        raise PlanError("no primary with slots answers, so there is none to replicate")
 
     def need(primary: Member) -> tuple[int, int, int, int]:
         replicas = [r for r in snapshot.replicas_of(primary.node_id) if r.healthy and r.node_id != but]
@@ -57,7 +57,8 @@ def refuse_another_role(snapshot: ClusterSnapshot, member: Member, replica_of: s
         role = f"a replica of {followed.name}" if followed else "a primary"
         raise PlanError(
             f"{member.name} is already a member of the cluster, as {role}",
-            f"Without slots it can change: ctl cluster call --node {member.name} CLUSTER REPLICATE ID",
+            f"If it has no slots, change its role: ctl cluster call --node {member.name} "
+            "CLUSTER REPLICATE ID",
         )
 
 

@@ -43,7 +43,7 @@ class Hearing:
         for other in others:
             for listener, speaker in ((other, own), (own, other)):
                 if not self._hears(listener, speaker.myself.node_id):
-                    return f"{listener.address} does not hear {speaker.address} on the bus"
+                    return f"{listener.address} has not heard from {speaker.address} on the bus"
         return None
 
     def _hears(self, listener: NodeView, speaker: str) -> bool:

@@ -200,7 +200,7 @@ def plan_import(
     if origin.closed and mode == "cutover":
         raise PlanError(
             f"{origin.title} already refuses writes, because of a cut-over",
-            f"Import it without --cutover, or let it take writes again first: `{origin.reopening}`.",
+            f"Import it without --cutover, or make it accept writes again first: `{origin.reopening}`.",
         )
     there = check_target(snapshot, "skip", 0)
     if origin.contents is not None:
@@ -217,7 +217,7 @@ def _check_commands(origin: Origin, table: Mapping[bytes, Keys], there: int, exi
     commands = origin.contents.commands
     if commands and there and existing != "replace":
         raise PlanError(
-            f"{origin.title} holds commands, not only keys: they would change keys that are there",
+            f"{origin.title} holds commands, not only keys: they would change existing keys",
             "Import it into an empty cluster, or give --replace.",
         )
     for name, number in sorted(commands.items()):
@@ -257,20 +257,18 @@ def _risks(
     if origin.contents is not None and origin.contents.torn:
         yield f"{origin.contents.torn}."
     if origin.closed:
-        yield (
-            f"{origin.title} refuses writes since a cut-over. `{origin.reopening}` lets it take them again."
-        )
+        yield (f"{origin.title} refuses writes after a cut-over. `{origin.reopening}` makes it accept them.")
     if origin.watched and mode == "cutover":
         yield (
             "Sentinels watch the source, and promote a replica when its writes wait for longer than their "
-            "down-after-milliseconds. Give a --pause that is shorter."
+            "down-after-milliseconds. Give a shorter --pause."
         )
 
 
 def plan_reopening(source: str) -> Restore:
     """What `import --reopen` does."""
     return Restore(
-        f"let {source} take writes again",
+        f"make {source} accept writes again",
         ("ends the pause or refusal of writes that a cut-over has left there",),
-        ("It lacks the writes that the cluster has taken since the cut-over.",),
+        ("It lacks the writes that the cluster has accepted since the cut-over.",),
     )

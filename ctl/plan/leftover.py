@@ -9,6 +9,7 @@ from __future__ import annotations
 from ctl.plan.change import Change, Move, Roster
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
+from ctl.text import count
 from gossip.slots import SlotSet
 
 
@@ -27,7 +28,7 @@ def plan_leftover(snapshot: ClusterSnapshot) -> Change | None:
     if unclear := SlotSet(slot for slot, ends in pairs.items() if len(ends) > 1):
         raise PlanError(
             f"slots {unclear} are open between more than two nodes, so their owner is unclear",
-            "`ctl cluster fix` looks where their keys are.",
+            "`ctl cluster fix` checks where their keys are.",
         )
     moves: dict[tuple[str, str], list[int]] = {}
     for slot, ends in sorted(pairs.items()):
@@ -35,5 +36,5 @@ def plan_leftover(snapshot: ClusterSnapshot) -> Change | None:
     if not moves:
         return None
     steps = tuple(Move(source, target, SlotSet(slots)) for (source, target), slots in moves.items())
-    count = sum(len(move.slots) for move in steps)
-    return Change("resume", f"finish {count} open slots", Roster.of(snapshot), steps)
+    total = sum(len(move.slots) for move in steps)
+    return Change("resume", f"finish {count(total, 'open slot')}", Roster.of(snapshot), steps)

@@ -31,7 +31,7 @@ def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
     )
     hearing = Hearing(newcomer.myself.node_id)
     agreed = Await(
-        "every node hears the new one",
+        "every node hears from the new one",
         known_to_all.nodes,
         lambda snapshot: first_unmet(
             [hearing.unmet(snapshot), _uninformed(snapshot, newcomer.myself.node_id)]
@@ -44,7 +44,7 @@ def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
         f"join {newcomer.address}",
         (
             Stage("join", (*meet, known_to_all)),
-            Stage("spread the map", (*meet, *again)),
+            Stage("propagate the slot map", (*meet, *again)),
             Stage("agree", (agreed,)),
         ),
     )
@@ -66,7 +66,7 @@ def _uninformed(snapshot: ClusterSnapshot, newcomer: str) -> str | None:
     unmet = [f"{where} does not answer: {why}" for where, why in snapshot.unreachable.items()]
     for view in snapshot.views:
         if view.myself.node_id == newcomer and view.owners() != wanted:
-            unmet.append(f"{view.address} has not heard of all slots yet")
+            unmet.append(f"{view.address} does not know all slots yet")
         if view.myself.node_id == newcomer and not view.state_ok:
             unmet.append(f"{view.address} says cluster_state:fail")
     return first_unmet(unmet)
@@ -76,7 +76,7 @@ def plan_attach(nodes: Sequence[Address], replica: NodeView, primary_id: str) ->
     """Makes `replica` follow `primary_id` and waits until it is in sync. All `nodes` must be reachable."""
     replicate = Send(replica.address, ("CLUSTER", "REPLICATE", primary_id), retry_on=PRIMARY_UNKNOWN)
     heard = Await(
-        "every node knows whose replica it is",
+        "every node knows the replica's primary",
         tuple(nodes),
         lambda snapshot: _unattached(snapshot, replica.myself.node_id, primary_id),
     )
@@ -90,7 +90,7 @@ def _unattached(snapshot: ClusterSnapshot, replica: str, primary: str) -> str | 
     for view in snapshot.views:
         line = next((line for line in view.lines if line.node_id == replica), None)
         if line is None or line.primary_id != primary:
-            unmet.append(f"{view.address} has not heard whose replica it is")
+            unmet.append(f"{view.address} does not know the replica's primary yet")
         if view.myself.node_id == replica and view.info.get("master_link_status") != "up":
             unmet.append(f"{view.address} is still synchronising")
     return first_unmet(unmet)
@@ -103,11 +103,11 @@ def plan_leave(snapshot: ClusterSnapshot, node: str) -> Plan:
     member = snapshot.member(node)
     addresses = {member.address, *(view.myself.address for view in leaving)} if member else set()
     met = Await(
-        "no handshake with it is under way",
+        "no handshake with it is in progress",
         tuple(view.address for view in stay),
         lambda now: first_unmet(
             [
-                f"{view.address} is shaking hands with it"
+                f"{view.address} is in a handshake with it"
                 for view in now.views
                 if any(line.in_handshake and line.address in addresses for line in view.others)
             ]

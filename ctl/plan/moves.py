@@ -11,7 +11,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 from gossip.slots import SlotSet
 
-HAND_OVER = "Writes to the slots pause once for each group of them, at the hand-over."
+HAND_OVER = "Writes pause once for each group of slots, at the hand-over."
 REDIRECTIONS = (
     "Clients are redirected with ASK for keys that have moved; "
     "commands with several keys of such a slot may get TRYAGAIN."
@@ -24,21 +24,21 @@ def refuse_unless_settled(snapshot: ClusterSnapshot) -> None:
     if opened:
         slots = SlotSet(slot for m in opened for slot in (*m.line.migrating, *m.line.importing))
         raise PlanError(
-            f"slots {slots} are open at {', '.join(m.name for m in opened)}: a move was begun and not "
+            f"slots {slots} are open at {', '.join(m.name for m in opened)}: a move was started but not "
             "finished",
             "`ctl cluster resume` finishes it, `rollback` undoes it, `fix` repairs what neither can.",
         )
     for member in snapshot.primaries:
         if member.line.slots and not member.healthy:
             raise SilentError(
-                f"{member.name} owns slots and does not answer: {member.reason or 'others say it failed'}",
+                f"{member.name} owns slots and does not answer: {member.reason or 'it is marked as failed'}",
                 "Bring it back or promote its replica first.",
             )
     for view in snapshot.views:
         if view.owners() != snapshot.views[0].owners():
             raise PlanError(
-                f"{view.address} and {snapshot.views[0].address} disagree who owns which slots",
-                "Normal for some seconds after a change: try again. If it stays, see `ctl cluster check`.",
+                f"{view.address} and {snapshot.views[0].address} disagree on the slot map",
+                "Normal just after a change: try again. If it persists, see `ctl cluster check`.",
             )
 
 
@@ -52,7 +52,7 @@ def primary_named(snapshot: ClusterSnapshot, name: str, purpose: str) -> Member:
             f"Its primary is {primary.name}." if primary else "",
         )
     if not member.healthy:
-        raise SilentError(f"{member.name} does not answer: {member.reason or 'others say it failed'}")
+        raise SilentError(f"{member.name} does not answer: {member.reason or 'it is marked as failed'}")
     return member
 
 

@@ -186,7 +186,7 @@ def refuse_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Hol
         # The name is not printed: the operator may have typed the password instead.
         raise ArgumentError(
             f"{words.whole} no user of that name",
-            f"The argument is the name of a user, not the password: that is asked for. {words.list_users}",
+            f"The argument is a user name; ctl prompts for the password. {words.list_users}",
         )
     if lacking:
         raise PlanError(f"{listed(lacking, 'has')} no user {user}", words.compare_users)
@@ -214,7 +214,7 @@ _CLUSTER = _Words(
 _WATCHED = _Words(
     "there is",
     "`redis-cli ACL USERS` lists the users of a server.",
-    "ACL SETUSER makes it there, too.",
+    "Create it there with ACL SETUSER.",
     "Set the first one in their configuration files: requirepass, masterauth, sentinel auth-pass.",
 )
 
@@ -250,7 +250,7 @@ def refuse_unfit(snapshot: ClusterSnapshot, password: str) -> None:
     if at:
         raise PlanError(
             f"{listed(at)} could not read this password after a restart",
-            "Take one without spaces and quotes: Redis and Valkey write them wrongly to sentinel.conf.",
+            "Choose one without spaces or quotes: Redis and Valkey write them wrongly to sentinel.conf.",
         )
 
 
@@ -296,7 +296,7 @@ def risks_of_rotation(
     if any(holding.logins is None for holding in holdings.values()):
         risks.append(
             "Redis and Valkey do not report which password a client used. Give all clients the new one "
-            "before the old one goes: if a node then refuses somebody within "
+            "before the old one is removed. If a node then refuses a login within "
             f"{quiet_s:g} s, ctl brings the old password back and names the client."
         )
     return risks

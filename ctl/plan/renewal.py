@@ -40,7 +40,7 @@ def own_id(text: str) -> str:
         fields = line.split()
         if len(fields) >= _FIELDS and "myself" in fields[2].split(",") and _ID.fullmatch(fields[0]):
             return fields[0]
-    raise ValueError("this is not a nodes.conf, or a part of one: no line is flagged myself")
+    raise ValueError("this is not a complete nodes.conf: no line is flagged myself")
 
 
 def renew(text: str, name: str, places: Mapping[str, Address]) -> str:

@@ -55,7 +55,7 @@ def _givers(snapshot: ClusterSnapshot, names: Sequence[str], to: Member) -> list
         if giver.node_id in {each.node_id for each in givers}:
             raise ArgumentError(f"{giver.name} is named twice as a source")
         if not giver.line.slots:
-            raise PlanError(f"{giver.name} owns no slots", "`ctl cluster status` shows who does.")
+            raise PlanError(f"{giver.name} owns no slots", "`ctl cluster status` shows which nodes do.")
         givers.append(giver)
     return givers
 
@@ -70,7 +70,7 @@ def _named(
         theirs = SlotSet(slot for giver in givers for slot in giver.line.slots)
         if strange := slots - theirs - to.line.slots:
             owner = find_one(snapshot, owners[next(iter(strange))])
-            raise PlanError(f"slots {strange} are not of the sources named: {owner.name} owns them")
+            raise PlanError(f"slots {strange} do not belong to the given sources: {owner.name} owns them")
     return moves_of(owners, dict.fromkeys(slots, to.node_id))
 
 

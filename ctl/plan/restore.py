@@ -123,7 +123,7 @@ def absent_users(manifest: Manifest, there: Users) -> Sequence[str]:
     absent = [name for name, digest in manifest.users.items() if digests.get(name) != digest]
     if not absent:
         return []
-    return [f"A backup has no ACL users. Those of its cluster that are not so here: {', '.join(absent)}."]
+    return [f"Backups do not contain ACL users. These are missing or different here: {', '.join(absent)}."]
 
 
 def check_databases(filled: set[int], databases: Databases) -> None:
@@ -142,7 +142,7 @@ def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -
     for member in snapshot.primaries:
         if member.line.slots and not member.healthy:
             raise SilentError(
-                f"{member.name} does not answer: {member.reason or 'others say it failed'}",
+                f"{member.name} does not answer: {member.reason or 'it is marked as failed'}",
                 "Every primary is needed. Start it again; `ctl cluster check` says what else helps.",
             )
     keys = sum(member.view.key_count for member in snapshot.primaries if member.view) - own_keys

@@ -100,7 +100,7 @@ def refuse_mix(snapshot: ClusterSnapshot, program: Program) -> None:
     there = {member.server for member in snapshot.members if member.server}
     refuse_clash(
         {*there, program.name},
-        "Go by way of Shoal, which both understand: `ctl cluster upgrade --server shoal`, then this again.",
+        "Go through Shoal, which works with both: `ctl cluster upgrade --server shoal`, then retry.",
     )
 
 

@@ -29,7 +29,7 @@ def risks_of(current: Mapping[str, Mapping[str, str]], values: Mapping[str, str]
         return ()
     return (
         "Clients that connect with the old password are refused from then on. `ctl cluster rotate-password` "
-        "changes it while clients go on.",
+        "changes it without disrupting clients.",
     )
 
 
@@ -52,10 +52,10 @@ def plan_set_config(
         )
     for member in snapshot.members:
         if unknown := [name for name in values if name not in current[member.node_id]]:
-            raise PlanError(f"{member.name} knows no directive {unknown[0]}", "Nothing was changed.")
+            raise PlanError(f"{member.name} has no directive {unknown[0]}", "Nothing was changed.")
         if rewrite and member.view is not None and not member.view.info.get("config_file"):
             raise PlanError(
-                f"{member.name} was started without a file, so a restart would lose the setting",
+                f"{member.name} was started without a config file, so a restart would lose the setting",
                 "--no-rewrite sets it until the nodes restart.",
             )
     if not rewrite and all(dict(before) == dict(values) for before in current.values()):

@@ -31,7 +31,7 @@ def unsettled(snapshot: ClusterSnapshot) -> str | None:
     return first_unmet(
         [_unmet_of(view, ids) for view in snapshot.views]
         + [
-            f"{view.address} and {snapshot.views[0].address} disagree who owns which slots"
+            f"{view.address} and {snapshot.views[0].address} disagree on the slot map"
             for view in snapshot.views
             if view.owners() != snapshot.views[0].owners()
         ]

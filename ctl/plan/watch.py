@@ -157,7 +157,7 @@ def _role(now: Sample, earlier: Member, member: Member) -> Iterator[Happening]:
         yield Happening("role", f"{member.name} follows {primary} now", ids)
     if member.is_primary and earlier.line.config_epoch != member.line.config_epoch:
         epochs = f"{earlier.line.config_epoch} → {member.line.config_epoch}"
-        yield Happening("epoch", f"{member.name} has a new configuration epoch: {epochs}", ids)
+        yield Happening("epoch", f"{member.name} has a new config epoch: {epochs}", ids)
 
 
 def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
@@ -169,7 +169,7 @@ def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
             if old != new and (moved := gained & had):
                 gained = gained - moved
                 ends = f"from {now.name(old)} to {now.name(new)}"
-                text = f"{count(len(moved), 'slot')} went {ends}: {shortened(moved, 3)}"
+                text = f"{count(len(moved), 'slot')} moved {ends}: {shortened(moved, 3)}"
                 yield Happening("slots", text, (old, new))
         if gained:
             text = f"{now.name(new)} has taken {count(len(gained), 'slot')}: {shortened(gained, 3)}"

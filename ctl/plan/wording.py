@@ -55,7 +55,7 @@ def step_title(step: Step, roster: Roster) -> str:
             moved = f", moving {count(keys, 'key')} there" if keys else ""
             return f"settle {count(len(slots), 'slot')} on {roster.name(owner)}{moved}: {few_ranges(slots)}"
         case Bump(node):
-            return f"give {roster.name(node)} a new configuration epoch"
+            return f"give {roster.name(node)} a new config epoch"
         case Introduce(node, other):
             return f"introduce {roster.name(other)} to {roster.name(node)}"
         case AddPassword(user):
@@ -63,9 +63,9 @@ def step_title(step: Step, roster: Roster) -> str:
         case Pause(reached):
             return f"pause for your clients: {reached}"
         case AwaitLogins():
-            return "wait until nobody uses the old one"
+            return "wait until no client uses the old password"
         case DropPasswords():
-            return "take the old one away"
+            return "remove the old password"
         case _:
             assert isinstance(step, Configure), step
             values = (f"{name} {shown_value(name, value)!r}" for name, value in step.values.items())
@@ -82,4 +82,4 @@ def few_ranges(slots: SlotSet, limit: int = 4) -> str:
     """The first `limit` ranges, in the notation that operators use."""
     ranges = slots.ranges()
     text = str(SlotSet.from_ranges(ranges[:limit]))
-    return text if len(ranges) <= limit else f"{text} and {len(ranges) - limit} more ranges"
+    return text if len(ranges) <= limit else f"{text} and {count(len(ranges) - limit, 'more range')}"

@@ -73,7 +73,8 @@ def print_manifest(console: Console, manifest: Manifest, directory: Path) -> Non
     shards = plural(len(manifest.shards), "shard")
     console.print(
         f"{directory}: {keys} of {shards}, {memory(manifest.size_bytes)} in {duration(manifest.took_ms)} "
-        f"({rate(manifest.size_bytes, took_s)}), cut within {manifest.cut_within_ms} ms, {manifest.made_at}"
+        f"({rate(manifest.size_bytes, took_s)}), snapshots within {manifest.cut_within_ms} ms, "
+        f"{manifest.made_at}"
     )
     for shard in manifest.shards:
         console.print(Text(f"  {_shard_line(shard)}", style="dim"))
@@ -91,7 +92,7 @@ def _shard_line(shard: Shard) -> str:
 
 
 def tested_line(compared: int) -> str:
-    return f"restored as a test: {plural(compared, 'key')} alike"
+    return f"test restore: {plural(compared, 'key')} identical"
 
 
 def print_added(console: Console, added: Added, folder: Path) -> None:
@@ -227,15 +228,13 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
         words.append(f"{plural(outcome.commands, 'command')} followed")
     console.print(f"{', '.join(words)} in {duration(outcome.took_ms)}")
     if outcome.existing:
-        console.print(f"{plural(outcome.existing, 'key')} skipped because the cluster already has them")
+        console.print(f"{plural(outcome.existing, 'key')} skipped: already in the cluster")
     if outcome.expired:
-        console.print(f"{plural(outcome.expired, 'key')} left out because their TTL has passed")
+        console.print(f"{plural(outcome.expired, 'key')} left out: already expired")
     if outcome.foreign:
         console.print(f"{plural(outcome.foreign, 'key')} left out, found in the file of another shard")
     if outcome.verified:
-        console.print(
-            f"verified: {plural(outcome.keys_in_cluster, 'key')} in the cluster, as many as there should be"
-        )
+        console.print(f"verified: {plural(outcome.keys_in_cluster, 'key')} in the cluster, as expected")
     for note in outcome.notes:
         warn(console, note)
 

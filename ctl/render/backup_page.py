@@ -33,14 +33,14 @@ def backup_page(manifest: Manifest, directory: Path) -> str:
                 ("size", memory(manifest.size_bytes)),
                 ("took", duration(manifest.took_ms)),
                 ("speed", rate(manifest.size_bytes, max(manifest.took_ms, 1) / 1000)),
-                ("shards cut within", f"{manifest.cut_within_ms} ms"),
+                ("snapshots started within", f"{manifest.cut_within_ms} ms"),
             ]
         ),
         html.heading("Shards"),
         html.slots({each.primary: each.slot_set for each in manifest.shards}, names),
         html.phases(sizes),
         html.heading("Files"),
-        html.table(("file", "slots", "given by a", "server", "took", "SHA-256"), files),
+        html.table(("file", "slots", "source role", "server", "took", "SHA-256"), files),
         *map(html.paragraph, manifest.notes),
     ]
     return html.page(f"Backup {directory.name}", parts)

@@ -32,13 +32,13 @@ def change_page(
             html.figure("after", html.slots(owners(after), names)),
         ]
     if len(told) > 1:
-        parts += [html.heading("Slots moved a second"), _pace(told)]
+        parts += [html.heading("Slots moved per second"), _pace(told)]
     steps = [
         (str(number), step_title(step, change.roster)) for number, step in enumerate(change.steps, start=1)
     ]
     parts += [html.heading("Steps"), html.table(("", "what"), steps)]
     if change.moves:
-        parts.append(html.paragraph(f"Expected were {cost(change.keys, change.size_bytes)}."))
+        parts.append(html.paragraph(f"Expected: {cost(change.keys, change.size_bytes)}."))
     parts += [html.paragraph(risk) for risk in change.risks]
     return html.page(f"{change.verb}: {change.title}", parts)
 

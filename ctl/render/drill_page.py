@@ -23,7 +23,7 @@ def drill_page(report: Report) -> str:
     if len(report.milestones) > 1 and report.drill.kind != "restart-rolling":
         parts += [html.heading("Phases, after the fault"), _phases(report)]
     if report.paces:
-        parts += [html.heading("Writes a second"), *_shards(report)]
+        parts += [html.heading("Writes per second"), *_shards(report)]
     for section in rest:
         parts += _section(section, "")
     lost = report.findings.lost
@@ -84,7 +84,7 @@ def _shard(report: Report, pace: Pace, outage: Outage | None, most: float, slowe
         gap = f", none for {duration(round(outage.longest_ms))}"
         shapes.append(html.band(share(outage.begin_ms), share(outage.end_ms)))
     return html.figure(
-        f"{who}: up to {max(pace.per_s):,.0f} a second{gap}",
+        f"{who}: up to {max(pace.per_s):,.0f} per second{gap}",
         html.area(pace.per_s, most, shapes),
         html.curve(pace.slowest_ms, slowest),
         html.scale(

@@ -56,7 +56,7 @@ def _verdict(report: Report) -> Section:
     where = plural(sum(map(len, sides)), "node") + f" ({', '.join(report.servers)})"
     sentences = [
         f"{began}, {where}, {report.drill.patience} {report.node_timeout_ms} ms; "
-        f"{plural(report.writers, 'writer')}, time-out of clients {report.client_timeout_ms} ms."
+        f"{plural(report.writers, 'writer')}, client time-out {report.client_timeout_ms} ms."
     ]
     sentences += [
         f"Side {at}: {', '.join(member.name for member in side)}"
@@ -65,7 +65,7 @@ def _verdict(report: Report) -> Section:
         if len(sides) > 1
     ]
     if report.interrupted:
-        sentences.append("Interrupted: the fault was healed before its time.")
+        sentences.append("Interrupted: the fault was healed early.")
     sentences += report.notes
     return Section(
         f"Verdict: {verdict_word(report)}", ("what", "allowed", "found", ""), tuple(rows), tuple(sentences)
@@ -82,11 +82,11 @@ def _outages(report: Report) -> Section:
         (
             each.shard,
             each.clients,
-            _ms(each.longest_ms) + ("" if each.over else ", not over"),
+            _ms(each.longest_ms) + ("" if each.over else ", ongoing"),
             f"{_ms(each.begin_ms)} to {_ms(each.end_ms)}",
             _ms(each.usual_ms),
             f"{each.acked} of {each.attempts}",
-            "" if each.expected else "not judged: beside a minority",
+            "" if each.expected else "not judged: on a minority side",
         )
         for each in report.outages
     ]
@@ -101,20 +101,20 @@ def _writes(report: Report) -> Section:
         f"{found.refused:,} refused, {found.unknown:,} without a reply; {plural(found.reads, 'read')}.",
         f"{plural(len(found.lost), 'acknowledged write')} lost, {plural(len(found.stale), 'stale read')}, "
         f"{plural(len(found.vanished), 'read')} of values that were lost later, "
-        f"{plural(len(found.phantoms), 'phantom value')}, {len(found.replayed):,} that came back.",
+        f"{plural(len(found.phantoms), 'phantom value')}, {len(found.replayed):,} resurrected.",
     ]
     if found.undecided:
         sentences.append(
-            f"{plural(found.undecided, 'write')} without a reply took effect; what was replaced is unknown."
+            f"{plural(found.undecided, 'write')} without a reply took effect; earlier losses may be hidden."
         )
     rows = [
         ("lost", each.key, str(each.number), _ms(each.acked_ms), each.node)
         for each in found.lost[:LISTED_MAX]
     ]
-    for kind, odd in (("stale", found.stale), ("phantom", found.phantoms), ("came back", found.replayed)):
+    for kind, odd in (("stale", found.stale), ("phantom", found.phantoms), ("resurrected", found.replayed)):
         rows += [(kind, each.key, str(each.found), _ms(each.at_ms), each.node) for each in odd[:LISTED_MAX]]
     if len(found.lost) > LISTED_MAX:
-        sentences.append(f"The first {LISTED_MAX} lost ones are listed; --json has all.")
+        sentences.append(f"The first {LISTED_MAX} lost writes are listed; --json has all.")
     return Section("Writes", ("what", "key", "number", "ms", "node"), tuple(rows), tuple(sentences))
 
 
@@ -123,7 +123,11 @@ def _errors(report: Report) -> Sequence[Section]:
         (each.kind, str(each.count), f"{_ms(each.first_ms)} to {_ms(each.last_ms)}", each.example)
         for each in report.errors
     ]
-    return [Section("Errors of clients", ("kind", "count", "when", "the first"), tuple(rows))] if rows else []
+    return (
+        [Section("Errors of clients", ("kind", "count", "when", "first example"), tuple(rows))]
+        if rows
+        else []
+    )
 
 
 def _timeline(report: Report) -> Section:
@@ -136,7 +140,7 @@ def _timeline(report: Report) -> Section:
     rows = [(_ms(mark.at_ms), mark.node or mark.source, mark.text) for mark in marks[:MARKS_MAX]]
     left = len(marks) - len(rows)
     sentences = (f"{plural(left, 'line')} more in --json.",) if left else ()
-    return Section("Time line, in ms after the fault", ("ms", "where", "what"), tuple(rows), sentences)
+    return Section("Timeline, in ms after the fault", ("ms", "where", "what"), tuple(rows), sentences)
 
 
 def _ms(value: float | None) -> str:

@@ -12,7 +12,7 @@ from ctl.plan.wording import step_title
 from ctl.render.machine import Json, ranges
 from ctl.render.words import memory
 from ctl.snapshot import ClusterSnapshot
-from ctl.text import name_of, one_line
+from ctl.text import count, name_of, one_line
 
 SHOWN_COLLISIONS = 20
 
@@ -29,7 +29,7 @@ def print_diagnosis(console: Console, diagnosis: Diagnosis, snapshot: ClusterSna
     for collision in diagnosis.collisions[:SHOWN_COLLISIONS]:
         _print_collision(console, collision, snapshot)
     if (more := len(diagnosis.collisions) - SHOWN_COLLISIONS) > 0:
-        console.print(Text(f"and {more} more keys on two nodes; --json lists all", style="dim"))
+        console.print(Text(f"and {count(more, 'more key')} on two nodes; --json lists all", style="dim"))
     print_left(console, diagnosis)
 
 

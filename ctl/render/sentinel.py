@@ -89,12 +89,12 @@ def _state(snapshot: SentinelSnapshot, view: SentinelView) -> Text:
     if not view.primary:
         return Text(f"does not watch {snapshot.name}", style="red")
     if address_of(view.primary) != snapshot.primary.address:
-        return Text(f"takes {address_of(view.primary)} for the primary", style="red")
+        return Text(f"reports {address_of(view.primary)} as primary", style="red")
     if view.quorum_problem:
         return Text("sees no quorum", style="red")
     if view.in_tilt:
         return Text("tilt", style="yellow")
-    return Text("fails over", style="yellow") if view.fails_over else Text("ok", style="green")
+    return Text("failing over", style="yellow") if view.fails_over else Text("ok", style="green")
 
 
 def document(snapshot: SentinelSnapshot) -> dict[str, machine.Json]:

@@ -83,7 +83,7 @@ def draw(
     used = len(head) + 1 + len(members)
     rest: list[Text] = []
     if hidden:
-        rest.append(Text(f"… and {hidden} more healthy nodes", style="dim"))
+        rest.append(Text(f"… and {plural(hidden, 'more healthy node')}", style="dim"))
     shown = max(0, height - used - len(rest) - 1)
     latest = list(happened)[-shown:] if shown else []
     rest.append(Text("events" if latest else "no events yet", style="dim"))
@@ -114,7 +114,7 @@ def _totals(before: Sample | None, now: Sample, interval_s: float) -> Text:
         plural(sum(_number(member, "connected_clients") or 0 for member in members), "client"),
         plural(sum(m.view.key_count for m in members if m.view and m.is_primary), "key"),
     ]
-    return Text(" · ".join(parts)).append(f" · every {interval_s:g} s, Ctrl-C ends", style="dim")
+    return Text(" · ".join(parts)).append(f" · every {interval_s:g} s, Ctrl-C quits", style="dim")
 
 
 def slot_bar(snapshot: ClusterSnapshot, letters: dict[str, str], width: int) -> Text:

@@ -68,7 +68,7 @@ def test_an_error_as_json_is_one_document_on_stdout() -> None:
     result = ctl("cluster", "status", "--json")
     assert json.loads(result.stdout) == {
         "error": "no cluster in /nonexistent/shoal",
-        "hint": "`ctl cluster create` makes one; --addr host:port names another, --dir another directory.",
+        "hint": "`ctl cluster create` makes one; use --addr host:port or --dir to select another.",
         "status": 2,
     }
     assert result.stderr == ""
@@ -99,7 +99,7 @@ def test_mistyped_arguments_are_told_in_one_line_with_a_hint(words: list[str], s
     assert (result.exit_code, result.stdout) == (2, "")
     line, hint = result.stderr.splitlines()
     assert line.startswith(f"ctl: {said}")
-    assert "--help` lists" in hint
+    assert "--help` shows" in hint
 
 
 @pytest.mark.parametrize(
@@ -175,7 +175,7 @@ def test_what_a_mistyped_command_may_have_meant(words: list[str], meant: str) ->
         (["nodes", "--host", "h"], "Did you mean --addr HOST:PORT?"),
         (["reshard", "--cluster-slots", "5"], "Did you mean --slots?"),
         (["rebalance", "--treshold", "5"], "Did you mean --threshold?"),
-        (["status", "--frobnicate"], "`ctl cluster status --help` lists"),
+        (["status", "--frobnicate"], "`ctl cluster status --help` shows"),
     ],
 )
 def test_what_a_mistyped_option_may_have_meant(words: list[str], hint: str) -> None:

@@ -43,7 +43,7 @@ def test_the_timer_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> No
     program, group, *words = line.replace("$BACKUP_OPTIONS", options).split()
     assert (program, group) == ("/opt/shoal/bin/ctl", "cluster")
     assert words[1] == "/var/lib/shoal-backup"
-    assert "restored as a test" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
+    assert "test restore" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
 
 
 def test_the_cron_job_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> None:
@@ -60,7 +60,7 @@ def test_the_cron_job_runs_a_backup(cluster: str, root: Path, tmp_path: Path) ->
     nodes = yaml.safe_load_all((root / "deploy" / "kubernetes" / "shoal.yaml").read_text())
     [service] = (each["spec"]["serviceName"] for each in nodes if each["kind"] == "StatefulSet")
     assert f"shoal-0.{service}:6379" in container["env"][0]["value"].split(",")
-    assert "restored as a test" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
+    assert "test restore" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
 
 
 def test_the_container_goes_on_until_it_is_stopped(

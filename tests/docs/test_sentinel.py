@@ -27,4 +27,4 @@ def test_every_line_from_sentinels_to_a_cluster_works_as_typed(
     assert "Send clients to the cluster: 127.0.0.1:6379 refuses writes from now on" in told
     after = told.partition("\nhello\n")[2]
     assert after.startswith("NOREPLICAS")
-    assert after.endswith("127.0.0.1:6379 takes writes again\nOK\n")
+    assert after.endswith("127.0.0.1:6379 accepts writes again\nOK\n")

@@ -144,7 +144,7 @@ def test_a_slot_that_moved_at_one_go_stays_with_what_was_written_since(
     expected = {**dict.fromkeys(KEYS, "old"), KEYS[0]: "new"}
     assert shards.found() == expected
     address = f"127.0.0.1:{shards.a}"
-    assert f"{address} holds {len(KEYS)} keys of 1 slot" in ctl("check", address, status=1)
+    assert f"{address} holds {len(KEYS)} keys in 1 slot" in ctl("check", address, status=1)
     ctl("fix", "--addr", address, "--yes", "--keep", "target")
     assert "no problems found" in ctl("check", address)
     assert shards.found() == expected
@@ -159,7 +159,7 @@ def test_keys_that_a_claim_left_behind_are_found_and_brought_back(
     eventually(lambda: shards.agree() and SLOT in shards.owned(shards.b), "all nodes see the new owner")
     assert shards.found() == {}
     address = f"127.0.0.1:{shards.a}"
-    assert f"{address} holds {len(KEYS)} keys of 1 slot" in ctl("check", address, status=1)
+    assert f"{address} holds {len(KEYS)} keys in 1 slot" in ctl("check", address, status=1)
     shards.restart([shards.a, shards.of_a])
     eventually(shards.agree, "they are back")
     assert f"holds {len(KEYS)} keys" in ctl("check", address, status=1)

@@ -142,7 +142,7 @@ class Connections:
         asking, owner = False, self._group.owner(slot)
         for _ in range(REDIRECTIONS_MAX):
             if owner is None:
-                raise Failed("no owner", f"nobody knows who owns slot {slot}", sent=False)
+                raise Failed("no owner", f"no node knows the owner of slot {slot}", sent=False)
             reply = await self._ask(owner, words, asking=asking)
             if not isinstance(reply, ReplyError):
                 return reply, owner

@@ -170,7 +170,7 @@ def fault_for(
     """The `Fault` for this drill. Raises UsageError if there is no way to inject it."""
     if (fault_command is None) != (heal_command is None):
         raise UsageError(
-            "--fault-command and --heal-command belong together", "What is broken has to be repaired."
+            "--fault-command and --heal-command must be given together", "A drill has to undo its fault."
         )
     if fault_command is not None and heal_command is not None:
         return Commands(drill, fault_command, heal_command)

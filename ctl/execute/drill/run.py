@@ -181,7 +181,7 @@ class Run:
         if scope.cancelled_caught:
             errors = self._records.errors
             why = f": {errors[-1][2]}" if errors else ""
-            raise CtlError(f"the clients could not write to all shards{why}", "Nothing was harmed.")
+            raise CtlError(f"the clients could not write to all shards{why}", "No fault was injected.")
         with trio.move_on_after(self._terms.warm_up_s):
             await self._interrupted.wait()
 
@@ -199,7 +199,7 @@ class Run:
 
     async def _heal(self) -> None:
         if self._drill.kind != "restart-rolling":
-            self._course.steps.append((trio.current_time(), "", "healing begins"))
+            self._course.steps.append((trio.current_time(), "", "healing starts"))
         for group in self._groups:
             group.cut = frozenset()
         try:

@@ -102,8 +102,8 @@ class WatchedDeployment(Deployment):
                     continue
                 if password is None:
                     raise CtlError(
-                        f"sentinels log in as {user}, and no server keeps the password that they are to use",
-                        "Give it once more, in SHOAL_NEW_PASSWORD.",
+                        f"sentinels log in as {user}, but no server stores the password that they need",
+                        "Give it again, in SHOAL_NEW_PASSWORD.",
                     )
                 since_s = trio.current_time()
                 if not await self._tell(view.address, name, password):

@@ -60,7 +60,7 @@ async def fail_over(
     except BaseExceptionGroup as group:
         told = telling(group)
         if isinstance(told, LinkError):  # from the sentinel that was asked
-            raise UnreachableError(str(told), "Ask again: another one may lead.") from None
+            raise UnreachableError(str(told), "Try again: another sentinel may lead.") from None
         raise told from None
     return promotions[0]
 

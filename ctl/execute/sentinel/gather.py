@@ -68,7 +68,7 @@ class Party:
         if not any(view.primary for view in views):
             raise CtlError(
                 f"no sentinel watches a primary named {self._name}",
-                "SENTINEL MASTERS lists those that they do.",
+                "SENTINEL MASTERS lists the primaries that they watch.",
             )
         infos, unreachable = await self._ask_servers(views)
         if not infos:
@@ -189,7 +189,7 @@ def no_sentinel_answers(silent: dict[Address, str]) -> CtlError:
     """The error to raise when no sentinel is usable."""
     address, reason = min(silent.items())
     if reason == NOT_ONE:
-        return UsageError(f"{address} {NOT_ONE}", "Give the address of a sentinel, port 26379 as a rule.")
+        return UsageError(f"{address} {NOT_ONE}", "Give the address of a sentinel, usually port 26379.")
     many = f"none of {len(silent)} sentinels answers ({address}: {reason})"
     hint = hint_for(reason, PROGRAM)
     return UnreachableError(many if len(silent) > 1 else f"{address}: {reason}", hint)

@@ -106,10 +106,10 @@ async def _told_already(party: Party, snapshot: SentinelSnapshot, address: Addre
     """The error for a sentinel that already monitors a primary of this name."""
     there = await ask_sentinel(party.sentinels, address, snapshot.name)
     if there.sentinel_id in {view.sentinel_id for view in snapshot.sentinels}:
-        return AlreadyThereError(f"{address} watches {snapshot.name} already")
+        return AlreadyThereError(f"{address} already watches {snapshot.name}")
     return CtlError(
-        f"{address} watches another primary that is called {snapshot.name}, too",
-        f"`redis-cli -h {address.host} -p {address.port} SENTINEL REMOVE {snapshot.name}` ends that.",
+        f"{address} already watches a different primary named {snapshot.name}",
+        f"`redis-cli -h {address.host} -p {address.port} SENTINEL REMOVE {snapshot.name}` removes it.",
     )
 
 
@@ -148,7 +148,7 @@ async def until_joined(
     party: Party, before: SentinelSnapshot, on_event: OnEvent, *, is_sentinel: bool, timeout_s: float
 ) -> SentinelSnapshot:
     """Returns once all know the new replica or sentinel. Sentinels look for replicas every ten seconds."""
-    title = "have all know it"
+    title = "wait until all sentinels know it"
     on_event(StageStarted(title))
     began_s = trio.current_time()
     snapshot = await until_settled(

@@ -123,7 +123,8 @@ async def start_watched(
     running = cluster.running
     if not any(node.is_sentinel for node in running):
         raise CtlError(
-            "they run, but no sentinel watches them", "`ctl sentinel start` starts all that are down."
+            "the servers are running, but no sentinel watches them",
+            "`ctl sentinel start` starts all that are down.",
         )
     began_s = trio.current_time()
     on_event(StageStarted("agree"))

@@ -21,7 +21,7 @@ async def until_settled(
 
     On a timeout, raises a CtlError that says what is missing.
     """
-    said = "nobody answers"
+    said = "no sentinel answers"
     with trio.move_on_after(timeout_s):
         while True:
             try:

@@ -16,8 +16,8 @@ def old_backup(inspection: Inspection) -> Iterator[Finding]:
             "warning",
             "backup-too-old",
             f"the last good backup is {span(last.age_s)} old, and should be at most {span(last.max_age_s)}",
-            "Backups fail, or nothing runs them. Whatever is lost now goes back further than planned.",
-            action="See what the schedule has logged, then run its ctl cluster backup",
+            "Backups are failing or not running. A restore now would lose more data than planned.",
+            action="Check the log of the scheduled job, then run its ctl cluster backup",
         )
 
 
@@ -28,7 +28,7 @@ def no_backup(inspection: Inspection) -> Iterator[Finding]:
         yield Finding(
             "info",
             "no-backup",
-            "the nodes know of no backup on a schedule",
-            "Replicas carry out a wrong command too, and a lost site takes all of them.",
+            "the nodes have no record of a scheduled backup",
+            "Replicas do not protect against a mistaken command or the loss of a site.",
             action="ctl cluster backup /backups --keep-daily 7 --test-restore, once a day",
         )

@@ -38,7 +38,7 @@ def refused_copies(inspection: Inspection) -> Iterator[Finding]:
     yield Finding(
         "info",
         "refused-copies",
-        f"refused in the last hour, as copies of nodes that are alive: {', '.join(told[:TOLD_MAX])}{more}",
+        f"copies of live nodes were refused in the last hour: {', '.join(told[:TOLD_MAX])}{more}",
         "They were started from copied files and have the IDs of these nodes. This cluster is unaffected.",
         tuple(sorted(set(seen.values()))),
         ADOPT,

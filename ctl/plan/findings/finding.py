@@ -49,7 +49,7 @@ def shortened(slots: SlotSet, limit: int = 6) -> str:
     """The first `limit` ranges, in the notation that operators use."""
     ranges = slots.ranges()
     text = str(SlotSet.from_ranges(ranges[:limit]))
-    return text if len(ranges) <= limit else f"{text} and {len(ranges) - limit} more ranges"
+    return text if len(ranges) <= limit else f"{text} and {count(len(ranges) - limit, 'more range')}"
 
 
 def role(member: Member) -> str:

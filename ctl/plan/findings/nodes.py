@@ -66,7 +66,7 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member) -> tuple[str, str]:
     if able and all(stream_error(replica) for replica in able):
         return (
             "Its replica lacks writes that it could not apply, so it does not take over by itself.",
-            f"Restart it, or give up those writes: ctl cluster failover {able[0].name} --force",
+            f"Restart it, or accept the loss of those writes: ctl cluster failover {able[0].name} --force",
         )
     if able:
         return (
@@ -101,7 +101,7 @@ def states(inspection: Inspection) -> Iterator[Finding]:
             "error",
             "state-fail",
             f"{names(failing)} say{'s' if len(failing) == 1 else ''} cluster_state:fail",
-            "They refuse commands: slots have no owner, or no majority of the primaries can be reached.",
+            "Commands are refused: slots have no owner, or no majority of the primaries can be reached.",
             tuple(member.node_id for member in failing),
             f"ctl cluster explain --node {failing[0].name}",
         )
@@ -146,9 +146,9 @@ def membership(inspection: Inspection) -> Iterator[Finding]:
                 "warning",
                 "bus-link",
                 f"{view.address} has no bus link to {', '.join(unlinked)}",
-                "Its connections to their bus ports (client port + 10000) fail or have just begun.",
+                "Its connections to their bus ports (client port + 10000) are failing or still being set up.",
                 (view.myself.node_id,),
-                "Check again in a few seconds. If it stays, open the bus port between the two.",
+                "Check again in a few seconds. If it persists, open the bus port between the two.",
             )
 
 
@@ -189,7 +189,7 @@ def clashing_servers(inspection: Inspection) -> Iterator[Finding]:
             f"{' and '.join(found)} are in one cluster",
             f"{MISREAD}.",
             tuple(member.node_id for member in members if member.server in found),
-            "Remove the nodes of one of the two.",
+            "Remove the nodes of one of the two kinds.",
         )
 
 
@@ -200,7 +200,7 @@ def handshakes(inspection: Inspection) -> Iterator[Finding]:
                 yield Finding(
                     "info",
                     "handshake",
-                    f"{view.address} is shaking hands with {line.address or line.node_id[:8]}",
-                    "CLUSTER MEET introduced them. The handshake is given up when no answer comes in time.",
+                    f"{view.address} is in a handshake with {line.address or line.node_id[:8]}",
+                    "CLUSTER MEET introduced them. The handshake times out if there is no answer.",
                     (view.myself.node_id,),
                 )

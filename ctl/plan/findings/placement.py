@@ -63,7 +63,7 @@ def _together(
         why = f"If that {kind} fails, both are lost; {others[0].name} is elsewhere."
     else:
         lost = shortened(primary.line.slots)
-        why = f"The loss of that {kind} ({place}) would take both, and with them slots {lost}."
+        why = f"The loss of that {kind} ({place}) would take down both, and with them slots {lost}."
     return Finding(
         "info" if others else "warning",
         f"same-{kind}",
@@ -90,7 +90,7 @@ def _majority(inspection: Inspection, kind: Kind, place_of: Callable[[Member], s
             yield Finding(
                 "warning",
                 f"majority-{preposition}-one-{kind}",
-                f"{number} of {len(voters)} primaries are {preposition} {place}",
+                f"{number} of {len(voters)} primaries {'is' if number == 1 else 'are'} {preposition} {place}",
                 f"If that {kind} fails, no majority is left to elect replicas.",
                 tuple(member.node_id for member in there),
                 f"ctl cluster failover {elsewhere[0].name}"

@@ -21,7 +21,7 @@ def replication_links(inspection: Inspection) -> Iterator[Finding]:
                 "warning",
                 "link-down",
                 f"{replica.name} has no link to its primary{_since(replica)}",
-                "It misses writes, which are lost if it is promoted.",
+                "It is missing writes, which are lost if it is promoted.",
                 (replica.node_id,),
                 f"ctl cluster explain --node {replica.name}",
             )
@@ -71,8 +71,8 @@ def _lagging(
         "replica-lag",
         f"{where} is {count(behind, 'byte')} behind its primary {primary.name}"
         f" and last acknowledged {silent_s} s ago",
-        "What it lacks is lost if it has to take over now; and when its link breaks while it is behind by"
-        f" more than the backlog ({backlog:,} bytes), it needs a full copy.",
+        "The missing writes are lost if it takes over now. If its link breaks while it is behind by"
+        f" more than the backlog ({backlog:,} bytes), it needs a full sync.",
         (replica.node_id,) if replica else (primary.node_id,),
         "Check its disk and network. A larger repl-backlog-size bridges longer gaps.",
     )
@@ -96,7 +96,7 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
             yield Finding(
                 "warning",
                 "writes-unconfirmed",
-                f"{primary.name} acknowledges writes that too few replicas have",
+                f"{primary.name} acknowledges writes that too few replicas have received",
                 "min-replicas-policy is degrade: a fail-over may lose what is written now.",
                 (primary.node_id,),
                 f"ctl cluster explain --node {primary.name}",
@@ -120,7 +120,7 @@ def replica_count(inspection: Inspection) -> Iterator[Finding]:
             yield Finding(
                 "warning",
                 "no-replica",
-                f"{primary.name} has no replica that is alive",
+                f"{primary.name} has no live replica",
                 "If it fails, its slots are unavailable until it is back.",
                 (primary.node_id,),
                 f"ctl cluster add-node HOST:PORT --replica-of {primary.name}",

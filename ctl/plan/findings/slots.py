@@ -20,7 +20,7 @@ def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
             "uncovered-slots",
             f"{len(missing)} of {SLOT_COUNT} slots {have} no owner: {shortened(missing)}",
             "Commands on their keys are refused; with cluster-require-full-coverage, commands on all keys "
-            "are." + (f" Nodes still hold {count(keys, 'key')} of them." if keys else ""),
+            "are." + (f" Nodes still hold {count(keys, 'key')} in them." if keys else ""),
             action=f"{FIX} --cover-uncovered",
             slots=missing,
         )
@@ -39,8 +39,8 @@ def disputed_slots(inspection: Inspection) -> Iterator[Finding]:
             "error",
             "disputed-slots",
             f"{names(members)} each claim {count(len(slots), 'slot')}: {shortened(SlotSet(slots))}",
-            "Both take writes. When they hear of each other the larger epoch wins. Clients cannot reach the"
-            " other's keys of these slots then, and redis-server and valkey-server delete them.",
+            "Both accept writes. When they make contact, the higher epoch wins. The loser's keys in these"
+            " slots become unreachable, and redis-server and valkey-server delete them.",
             ids,
             FIX,
             SlotSet(slots),
@@ -61,7 +61,7 @@ def map_disagreement(inspection: Inspection) -> Iterator[Finding]:
                 "error",
                 "map-disagreement",
                 f"{view.address} disagrees with most nodes on who owns slots {shortened(slots)}",
-                "Clients that ask it are sent astray. Normal for some seconds after a change; if it stays,"
+                "It sends clients to the wrong node. Normal for a few seconds after a change; if it persists,"
                 " its bus links do not work or the owner's epoch is too small.",
                 (view.myself.node_id,),
                 FIX,
@@ -83,7 +83,7 @@ def epochs(inspection: Inspection) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "epoch-collision",
-            f"{names(members)} share configuration epoch {members[0].line.config_epoch}",
+            f"{names(members)} share config epoch {members[0].line.config_epoch}",
             "Neither claim to a slot would win. Nodes that can reach each other settle it within seconds.",
             tuple(member.node_id for member in members),
             FIX,
@@ -110,8 +110,8 @@ def open_slots(inspection: Inspection) -> Iterator[Finding]:
         source, target = inspection.snapshot.member(source_id), inspection.snapshot.member(target_id)
         for slots, how in (
             (leaving & coming, "open at both ends"),
-            (leaving - coming, "migrating, and the target does not import it"),
-            (coming - leaving, "importing, and the source does not migrate it"),
+            (leaving - coming, "migrating, but the target is not importing"),
+            (coming - leaving, "importing, but the source is not migrating"),
         ):
             if slots:
                 yield _open(inspection, source, target, (source_id, target_id), SlotSet(slots), how)
@@ -138,10 +138,10 @@ def _open(
         "open-slots",
         f"{count(len(slots), 'slot')} from {ends[0]} to {ends[1]} {how}: {shortened(slots)}"
         + (f"; {', '.join(held)}" if held else ""),
-        "A move of slots is under way, or was interrupted. Until it ends, commands with several keys may get"
+        "A slot move is in progress, or was interrupted. Until it ends, commands with several keys may get"
         " TRYAGAIN, and every miss costs a redirection.",
         ids,
-        f"If no move is under way: {FIX}",
+        f"If no move is in progress: {FIX}",
         slots,
     )
 
@@ -154,7 +154,7 @@ def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "foreign-keys",
-            f"{member.name} holds {count(sum(by_slot.values()), 'key')} of {count(len(slots), 'slot')} that"
+            f"{member.name} holds {count(sum(by_slot.values()), 'key')} in {count(len(slots), 'slot')} that"
             f" {names(owners)} {'owns' if len(owners) == 1 else 'own'}: {shortened(slots)}",
             "Clients cannot reach them here. They take memory, and may be older or newer than the owner's.",
             (member.node_id, *(owner.node_id for owner in owners)),

@@ -42,14 +42,14 @@ def stream_errors(inspection: Inspection) -> Iterator[Finding]:
                 "info",
                 "stream-error",
                 f"{replica.name} could not apply {count(failed, 'command')} since it started",
-                "It has copied all data again since then. Its log names the commands.",
+                "It has done a full sync since then. Its log names the commands.",
                 (replica.node_id,),
             )
         elif failed:
             yield Finding(
                 "warning",
                 "stream-error",
-                f"{replica.name} has passed over {count(failed, 'command')} that it could not apply",
+                f"{replica.name} has skipped {count(failed, 'command')} that it could not apply",
                 "It may lack their writes, which are lost if it takes over. Its log names the commands.",
                 (replica.node_id,),
                 "Stop it, remove its dump.rdb and start it again, so that it copies all data.",

@@ -23,11 +23,11 @@ def begun(change: Change, program: str = "ctl cluster", *, under_way: bool, rest
             "warning",
             "unfinished-change",
             f"a change waits for clients: {change.title}",
-            "The old and the new both work, and other changes are possible.",
+            "The old and new credentials both work, and other changes are possible.",
             action=_go_on(program),
         )
     if under_way:
-        return Finding("info", "change-under-way", f"{a(change.verb)} is under way: {change.title}", "")
+        return Finding("info", "change-under-way", f"{a(change.verb)} is in progress: {change.title}", "")
     return Finding(
         "warning",
         "unfinished-change",
@@ -50,7 +50,7 @@ def left_open(snapshot: ClusterSnapshot) -> list[Finding]:
             f"{count(len(slots), 'slot')} open at {names(at)}: {shortened(slots)}",
             "Slots are being moved, or a move was interrupted.",
             tuple(member.node_id for member in at),
-            f"If none is under way: {_go_on()}",
+            f"If no move is in progress: {_go_on()}",
             slots,
         )
     ]

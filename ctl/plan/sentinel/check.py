@@ -80,7 +80,7 @@ def primary_down(snapshot: SentinelSnapshot) -> Iterator[Finding]:
         why, action = "Too few sentinels answer to agree on a replica.", "ctl sentinel failover"
     else:
         why = "Sentinels promote a replica as soon as a quorum agrees."
-        action = "ctl sentinel check, in some seconds"
+        action = "ctl sentinel check, in a few seconds"
     yield Finding(
         "error",
         "no-primary",
@@ -114,10 +114,10 @@ def wrong_roles(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             yield Finding(
                 "error",
                 "second-primary",
-                f"{member.name} is a primary too, beside {snapshot.primary.name}",
-                "Sentinels make it a replica within seconds. Writes that it takes until then are lost.",
+                f"{member.name} is a second primary, besides {snapshot.primary.name}",
+                "Sentinels make it a replica within seconds. Writes that it accepts until then are lost.",
                 (member.node_id,),
-                f"If it stays: REPLICAOF {' '.join(snapshot.primary.name.rsplit(':', 1))}, sent to it",
+                f"If it persists: REPLICAOF {' '.join(snapshot.primary.name.rsplit(':', 1))}, sent to it",
             )
         elif role == "slave" and is_primary:
             yield Finding(
@@ -136,7 +136,7 @@ def no_replica(snapshot: SentinelSnapshot) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "no-replica",
-            f"{snapshot.primary.name} has no replica that is alive",
+            f"{snapshot.primary.name} has no live replica",
             "If it fails, no replica can take over.",
             (snapshot.primary.node_id,),
             "ctl sentinel add",
@@ -145,7 +145,7 @@ def no_replica(snapshot: SentinelSnapshot) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "no-candidate",
-            "replica-priority is 0 on every replica that is alive",
+            "replica-priority is 0 on every live replica",
             "Sentinels never promote these, so no replica can take over.",
             tuple(replica.node_id for replica in able),
             "On one of them: CONFIG SET replica-priority 100",
@@ -194,7 +194,7 @@ def sentinels_down(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             "warning",
             "sentinel-down",
             f"the sentinel {address} does not answer: {reason}",
-            f"{len(snapshot.sentinels)} of {snapshot.sentinel_count} are left to notice and to agree.",
+            f"Sentinels left to detect a failure: {len(snapshot.sentinels)} of {snapshot.sentinel_count}.",
             action=f"Start it, or make the others forget it: ctl sentinel remove {address}",
         )
 
@@ -219,15 +219,17 @@ def strangers(snapshot: SentinelSnapshot) -> Iterator[Finding]:
                 "stranger",
                 f"the sentinel {view.address} does not know {count(len(missing), 'other')}",
                 "They meet through the primary's channel __sentinel__:hello, every two seconds.",
-                action="If it stays, look for a password or an ACL that keeps one from publishing.",
+                action="If it persists, look for a password or an ACL that stops a sentinel from publishing.",
             )
         known = {address_of(each) for each in view.replicas}
         if unknown := [str(each) for each in replicas - known if each and each != address_of(view.primary)]:
             yield Finding(
                 "warning",
                 "unknown-replica",
-                f"the sentinel {view.address} does not know the replica {', '.join(sorted(unknown))}",
-                "It would not promote it. Sentinels ask the primary for its replicas every ten seconds.",
+                f"the sentinel {view.address} does not know the replica{'s' if len(unknown) > 1 else ''} "
+                f"{', '.join(sorted(unknown))}",
+                "It cannot promote an unknown replica. Sentinels ask the primary "
+                "for its replicas every ten seconds.",
             )
 
 
@@ -238,9 +240,9 @@ def disagreement(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             yield Finding(
                 "error",
                 "primary-disagreement",
-                f"the sentinel {view.address} takes {other} for the primary, others {snapshot.primary.name}",
+                f"the sentinel {view.address} reports {other} as primary, others {snapshot.primary.name}",
                 "Clients that ask it are sent to another server.",
-                action="This settles within seconds. If it stays, the sentinel cannot reach the primary.",
+                action="This settles within seconds. If it persists, the sentinel cannot reach the primary.",
             )
     for name in SETTINGS:
         told = {str(view.address): view.primary.get(name, "") for view in watching}
@@ -270,7 +272,7 @@ def states(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             "info",
             "failover-under-way",
             f"the sentinel {leading[0].address} leads a fail-over",
-            f"It is at {leading[0].primary.get('failover-state', 'its beginning')}.",
+            f"Its state is {leading[0].primary.get('failover-state', 'starting')}.",
         )
 
 
@@ -290,7 +292,7 @@ def one_host(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             "sentinels-share-hosts",
             f"the sentinels are on {count(len(sentinels), 'host')} only",
             "If one fails, most sentinels fail with it, and no replica is promoted.",
-            action="Run them on three machines, for example those of clients.",
+            action="Run them on three machines, for example the clients' machines.",
         )
 
 

@@ -59,7 +59,8 @@ def _find(snapshot: SentinelSnapshot, name: str) -> Leaver:
         raise ArgumentError(f"no server or sentinel {name}", f"There are {listed}.")
     if len(found) > 1:
         raise ArgumentError(
-            f"{name} may mean {', '.join(str(each.address) for each in found)}", "Give a whole address."
+            f"{name} is ambiguous: it matches {', '.join(str(each.address) for each in found)}",
+            "Give a whole address.",
         )
     return found[0]
 
@@ -77,7 +78,7 @@ def refuse_unless_free(snapshot: SentinelSnapshot, address: Address, info: str) 
     if fields.get("redis_mode") == "sentinel":
         raise ArgumentError(f"{address} is a sentinel", "Add --sentinel.")
     if fields.get("run_id") in known:
-        raise AlreadyThereError(f"{address} is one of the servers already")
+        raise AlreadyThereError(f"{address} is already one of the servers")
     if fields.get("cluster_enabled") == "1":
         why = "is a node of a cluster"
     elif fields.get("role") == "slave":
@@ -85,4 +86,4 @@ def refuse_unless_free(snapshot: SentinelSnapshot, address: Address, info: str) 
     elif keys:
         why = f"holds {count(keys, 'key')}, which it would lose"
     if why:
-        raise PlanError(f"{address} {why}", "Only an empty server that stands alone can become a replica.")
+        raise PlanError(f"{address} {why}", "Only an empty, standalone server can become a replica.")

@@ -53,15 +53,15 @@ def _view(snapshot: SentinelSnapshot, view: SentinelView, servers: int, sentinel
         yield f"{who} does not watch the primary"
         return
     if address_of(view.primary) != snapshot.primary.address:
-        yield f"{who} has not heard who the primary is"
+        yield f"{who} does not know the current primary yet"
     if view.fails_over:
-        yield f"{who} has not ended the fail-over"
+        yield f"{who} has not finished the fail-over"
     if len(view.peers) < sentinels - 1:
-        yield f"{who} knows {len(view.peers)} of {sentinels - 1} others"
+        yield f"{who} knows {len(view.peers)} of {count(sentinels - 1, 'other')}"
     if len(view.replicas) < servers - 1:
         yield f"{who} knows {len(view.replicas)} of {count(servers - 1, 'replica')}"
     alive = (peer for peer in view.peers if address_of(peer) not in snapshot.silent)
     if any({"s_down", "disconnected"} & flags_of(peer) for peer in alive):
-        yield f"{who} has no link to another one"
+        yield f"{who} has no link to one of the other sentinels"
     if view.quorum_problem and not snapshot.silent:
         yield f"{who} sees no quorum"

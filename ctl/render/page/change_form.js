@@ -1,4 +1,4 @@
-// What the page may ask for: a plan is shown first, then run; stopped, resumed and undone.
+// The form for changes. A plan is shown before it runs; a running change can be stopped, resumed or undone.
 
 import { make } from "./dom.js";
 import { bytes, millis, plural } from "./words.js";
@@ -9,14 +9,14 @@ const FORMS = {
     fields: [["slots", "number", "How many"], ["from", "nodes", "From", "all"], ["to", "nodes", "To"]],
   },
   rebalance: {
-    title: "Even out the primaries",
-    fields: [["by", ["slots", "keys", "memory", "ops"], "By"], ["use-empty", "flag", "Also those without slots"]],
+    title: "Rebalance the primaries",
+    fields: [["by", ["slots", "keys", "memory", "ops"], "By"], ["use-empty", "flag", "Include empty primaries"]],
   },
   "add-node": {
     title: "Add a node",
     fields: [["address", "text", "Address (empty: start one here)"], ["replica", "flag", "As a replica"]],
   },
-  "remove-node": { title: "Take a node out", fields: [["node", "nodes", "Node"]] },
+  "remove-node": { title: "Remove a node", fields: [["node", "nodes", "Node"]] },
   "set-config": { title: "Set a directive", fields: [["name", "text", "Name"], ["value", "text", "Value"]] },
 };
 
@@ -28,7 +28,7 @@ export class ChangeForm {
     this.verb = make("select", { name: "verb" }, ...verbs);
     this.fields = make("span", { class: "fields" });
     this.button = make("button", { type: "submit" }, "Show the plan");
-    form.append(make("label", {}, "What", this.verb), this.fields, this.button);
+    form.append(make("label", {}, "Action", this.verb), this.fields, this.button);
     this.verb.addEventListener("change", () => this.lay());
     form.addEventListener("submit", (event) => {
       event.preventDefault();
@@ -56,14 +56,14 @@ export class ChangeForm {
     if (running) {
       const stop = button("Stop", () => this.order("stop"));
       stop.disabled = stopping;
-      const words = stopping ? "Stopping: what is under way comes to a good end first. " : "At work. ";
+      const words = stopping ? "Stopping after the current step. " : "Running. ";
       this.plan.replaceChildren(make("p", {}, words, stop));
     } else if (outcome) {
       this.plan.replaceChildren(...ended(outcome));
     }
   }
 
-  // Keeps what was chosen when the nodes change.
+  // Keeps the form's values when the nodes change.
   lay() {
     const before = new FormData(this.form);
     const same = this.laid === this.verb.value;
@@ -103,7 +103,7 @@ export class ChangeForm {
       make("p", {}, make("strong", {}, plan.title), plan.slots ? ` · ${cost.join(", ")}` : ""),
       make("ol", {}, ...plan.plan.map((step) => make("li", {}, step))),
       ...plan.risks.map((risk) => make("p", { class: "warn" }, risk)),
-      make("p", { class: "note" }, "The same in a shell: ", make("code", {}, plan.command)),
+      make("p", { class: "note" }, "Equivalent command: ", make("code", {}, plan.command)),
       make("p", {}, go, " ", button("Not now", () => this.plan.replaceChildren())),
     );
     go.focus();

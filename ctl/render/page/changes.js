@@ -1,13 +1,13 @@
-// Changes that a ctl has begun on this machine, with how far they have got.
+// Changes that ctl has started on this machine, with their progress.
 
 import { button } from "./change_form.js";
 import { make } from "./dom.js";
 import { count, left } from "./words.js";
 
-// `order` asks for "resume" or "rollback"; null where the page may only look.
+// `order` requests "resume" or "rollback"; it is null on a read-only page.
 export function showChanges(list, look, order) {
   const items = look.changes.map((change) => {
-    const word = change.working ? (change.rolling_back ? "being undone" : "under way") : "stopped before its end";
+    const word = change.working ? (change.rolling_back ? "being undone" : "in progress") : "interrupted";
     const text = [`${change.verb}, ${word}: ${change.title}`];
     if (change.slots) text.push(`${count(change.slots_done)} of ${count(change.slots)} slots`);
     if (change.left_s !== null) text.push(left(change.left_s));

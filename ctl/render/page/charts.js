@@ -1,5 +1,5 @@
-// A line for each node over the last minutes, in small charts side by side. A chosen node stands out. Of many
-// nodes only the highest have a line, and an area shows between which values all of them are.
+// Small charts of the last few minutes, with a line for each node. The selected node is highlighted. With many
+// nodes only the highest get a line, and a shaded area shows the range of all of them.
 
 import { colour, ink } from "./colours.js";
 import { make } from "./dom.js";
@@ -8,10 +8,10 @@ import { History } from "./history.js";
 import { bytes, clock, count, micros, nextPower, niceNumber, niceSize, percent } from "./words.js";
 
 const SHORTEST_S = 30;
-const BY_POWERS = ["p50_us", "p99_us"]; // one slow command would press all others to the ground
+const BY_POWERS = ["p50_us", "p99_us"]; // log scale: one slow command would flatten the rest
 const LINES_MAX = 30;
 const LINES_OF_MANY = 8;
-const [ABOVE, BELOW] = [15, 16]; // room for the highest value in words, and for the time
+const [ABOVE, BELOW] = [15, 16]; // room for the label of the highest value, and for the time axis
 const MARKED = new Set(["failed", "role", "move"]); // events that explain a curve
 const CHARTS = [
   ["ops_per_s", "Operations per second", count],
@@ -79,7 +79,7 @@ export class Charts {
     }
   }
 
-  // The value of the chosen node, else the highest.
+  // Shows the selected node's value, or else the highest.
   tell({ field, title, words, canvas, note }) {
     const { nodes, bounds } = this.history;
     const id = nodes.has(this.chosen) ? this.chosen : bounds[field][this.at].leader;
@@ -131,7 +131,7 @@ export class Charts {
     pen.textAlign = "left";
   }
 
-  // Who has a line; the chosen node is on top.
+  // The nodes that get a line; the selected node is drawn on top.
   drawn(field) {
     const { nodes } = this.history;
     let ids = [...nodes.keys()].filter((id) => id !== this.chosen);
@@ -143,7 +143,7 @@ export class Charts {
   }
 }
 
-// Interrupted where a value is unknown. One that stands alone is a dot.
+// The line has gaps where values are unknown. An isolated value is a dot.
 function line(pen, xs, values, y) {
   pen.beginPath();
   values.forEach((value, at) => {

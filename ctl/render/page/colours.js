@@ -1,5 +1,5 @@
-// One colour for each shard, lighter for its replicas. It stays with the shard when a replica takes over. And what page.css calls
-// its colours.
+// One colour for each shard, lighter for its replicas. The shard keeps it when a replica takes over.
+// Also reads the named colours of page.css.
 
 const FIRST = [210, 28, 150, 275, 50, 185, 335, 95, 240, 5, 120, 300];
 const dark = matchMedia("(prefers-color-scheme: dark)");
@@ -29,7 +29,7 @@ export function colour(id) {
   return `hsl(${hue} ${dark.matches ? 55 : 62}% ${lightness}%)`;
 }
 
-// To ask for a style makes the browser work out all that has changed, so each is asked for once.
+// Reading a computed style forces a style recalculation, so each colour is cached.
 export function ink(name) {
   if (!inks.has(name)) inks.set(name, getComputedStyle(document.body).getPropertyValue(`--${name}`));
   return inks.get(name);

@@ -1,4 +1,4 @@
-// Elements made from data. Whatever others have named (keys, users, nodes) becomes text, never markup.
+// Builds elements from data. Untrusted names (keys, users, nodes) always become text, never markup.
 
 export const byId = (id) => document.getElementById(id);
 
@@ -11,12 +11,12 @@ export function make(tag, attributes = {}, ...children) {
   return element;
 }
 
-// Sets the properties that differ: the browser would lay out anew what was set to what it is, too.
+// Sets only the properties that differ: even assigning the same value would trigger a layout.
 export function set(element, properties) {
   for (const name in properties) if (element[name] !== properties[name]) element[name] = properties[name];
 }
 
-// Children in this order. Those that are in their place stay untouched, and with them what is open or has the focus.
+// Puts the children in this order. Children already in place are not touched, so they stay open and keep the focus.
 export function arrange(parent, children) {
   const wanted = new Set(children);
   for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();

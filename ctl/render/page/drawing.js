@@ -1,4 +1,4 @@
-// A canvas as sharp as the screen. It is painted when something has changed and somebody can see it.
+// A canvas at the screen's resolution. It is repainted only when it has changed and is visible.
 
 import { onOtherColours } from "./colours.js";
 

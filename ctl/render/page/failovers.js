@@ -1,4 +1,4 @@
-// The last fail-overs, each as a line of time with its phases.
+// Recent fail-overs, each as a timeline with its phases.
 
 import { make } from "./dom.js";
 import { clock, millis } from "./words.js";

@@ -1,4 +1,4 @@
-// What check and doctor find, gravest first, with the command that mends it.
+// The findings of check and doctor, most severe first, each with the command that fixes it.
 
 import { arrange, make, set } from "./dom.js";
 import { plural } from "./words.js";
@@ -14,7 +14,7 @@ export class Findings {
     this.notesItem = make("li", {}, make("details", {}, this.notesTitle, this.notes));
   }
 
-  // One about the same nodes as before stays open while its figures change.
+  // A finding about the same nodes as before stays open while its figures change.
   show(findings) {
     const before = this.items;
     this.items = new Map();
@@ -38,7 +38,7 @@ export class Findings {
   }
 }
 
-// The gravest problem comes opened, so that what to type is in sight.
+// The most severe problem starts expanded, so that its command is visible.
 function blank(open) {
   const [summary, details] = [make("summary"), make("details")];
   details.open = open;
@@ -55,7 +55,7 @@ function fill(item, finding) {
   arrange(item.details, [item.summary, ...more.map((parts) => make("p", {}, ...parts))]);
 }
 
-// Commands stand at the end of a sentence, or between backticks.
+// A command is at the end of a sentence, or between backticks.
 function commandsIn(action) {
   const parts = action.includes("`") ? action.split("`") : action.split(/(ctl [a-z]+ .*)$/);
   return parts.map((part, index) => (index % 2 ? command(part) : part));

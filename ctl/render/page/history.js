@@ -1,4 +1,4 @@
-// The nodes' figures over the last minutes, and between which values all of them were.
+// The nodes' figures over the last few minutes, and their range across all nodes.
 
 const KEPT_S = 300;
 
@@ -8,7 +8,7 @@ export class History {
     this.start([], {});
   }
 
-  // For each node and field as many values as there are times; null is unknown.
+  // Each node and field has one value per time; null means unknown.
   start(times, nodes) {
     this.times = times;
     this.nodes = new Map(Object.entries(nodes));

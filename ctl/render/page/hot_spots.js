@@ -2,7 +2,7 @@
 
 import { colour } from "./colours.js";
 import { make } from "./dom.js";
-import { bytes, count, percent, plural } from "./words.js";
+import { bytes, percent, plural } from "./words.js";
 
 export function showHotSpots(element, closer) {
   const counted = closer.slots.some((each) => each.cpu_percent !== null);
@@ -13,21 +13,21 @@ export function showHotSpots(element, closer) {
       (each) => `slot ${each.slot}`,
       (each) => (counted ? `${percent(each.cpu_percent)} of a core` : plural(each.keys, "key")),
       (each) => (counted ? each.cpu_percent : each.keys),
-      closer.slot_load === "no" ? "Nodes count the load of slots after: ctl cluster set-config cluster-slot-stats-enabled yes" : "",
+      closer.slot_load === "no" ? "To measure the load of each slot: ctl cluster set-config cluster-slot-stats-enabled yes" : "",
     ),
-    ranked("Big keys", closer.big_keys, (each) => each.key, (each) => bytes(each.bytes), (each) => each.bytes, `Among ${count(closer.sampled_keys)} keys looked at.`),
+    ranked("Big keys", closer.big_keys, (each) => each.key, (each) => bytes(each.bytes), (each) => each.bytes, `Among ${plural(closer.sampled_keys, "sampled key")}.`),
     hotKeys(closer),
   ];
   element.replaceChildren(...parts);
 }
 
-// By what commands on them cost, where nodes can track that; else by the counters of an LFU policy.
+// Ranks keys by the cost of their commands if the nodes can track it, or else by their LFU counters.
 function hotKeys(closer) {
   const costly = closer.costly_keys.filter((each) => each.cpu_percent);
   if (costly.length)
     return ranked("Hot keys", costly, (each) => each.key, (each) => `${percent(each.cpu_percent)} of a core`, (each) => each.cpu_percent, "");
   const note = closer.hot_keys.length ? "" : "No keys are being used, or the nodes cannot track them.";
-  return ranked("Hot keys", closer.hot_keys, (each) => each.key, (each) => `used ${each.frequency} of 255`, (each) => each.frequency, note);
+  return ranked("Hot keys", closer.hot_keys, (each) => each.key, (each) => `LFU ${each.frequency} of 255`, (each) => each.frequency, note);
 }
 
 function ranked(title, rows, name, words, value, note) {

@@ -1,6 +1,6 @@
-// The nodes, each primary followed by its replicas. Rows stay and change their text, those out of sight only what the
-// browser finds them by: hundreds are no burden. A row can be chosen, by pointer or with arrows and Enter; the
-// charts then show that node.
+// The nodes, each primary followed by its replicas. Rows are updated in place; rows out of view update only their
+// searchable columns, so hundreds of nodes are cheap. Selecting a row, with the pointer or with the arrow keys and
+// Enter, highlights that node in the charts.
 
 import { colour } from "./colours.js";
 import { arrange, make, set } from "./dom.js";
@@ -10,8 +10,8 @@ const HEALTH = { ok: "good", suspected: "warn", fail: "bad", failed: "bad", unre
 const FEW = 20;
 const STATE = 2;
 const MEMORY = 9;
-const CUT = [0, 3]; // where they are too long
-const FOUND_BY = 4; // the first columns
+const CUT = [0, 3]; // columns that are truncated when too long
+const FOUND_BY = 4; // the number of leading columns that are searchable
 const COLUMNS = [
   ["Node", ({ node }) => node.address ?? node.id.slice(0, 8)],
   ["Role", ({ node }) => node.role],
@@ -53,7 +53,7 @@ export class NodeTable {
     this.rows = new Map(rows.map((row) => [row.node.id, row]));
     rows.forEach(fill);
     arrange(this.element, [this.head, ...rows.map(({ element }) => element)]);
-    // A column in which nobody has anything to say takes no room.
+    // Empty columns are hidden.
     COLUMNS.forEach(([, text], at) => this.element.classList.toggle(`without-${at}`, !rows.some((row) => text(row))));
     set(this.filter, { hidden: rows.length <= FEW });
     this.sift();
@@ -89,14 +89,14 @@ export class NodeTable {
     }
   }
 
-  // One row at a time is reached with Tab.
+  // Only one row at a time is a tab stop.
   reach(row) {
     this.element.querySelector("[tabindex='0']")?.setAttribute("tabindex", "-1");
     row?.setAttribute("tabindex", "0");
   }
 }
 
-// A replica that is well, but without its primary.
+// A healthy replica with no link to its primary.
 function isCutOff(node) {
   return node.health === "ok" && Boolean(node.link) && node.link !== "up";
 }

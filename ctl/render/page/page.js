@@ -1,4 +1,4 @@
-// The page hears of each look at the cluster and shows it.
+// Entry point: receives each poll of the cluster as a server-sent event and shows it.
 
 import { ChangeForm } from "./change_form.js";
 import { showChanges } from "./changes.js";
@@ -13,7 +13,7 @@ import { SlotBand } from "./slots.js";
 import { bytes, clock, count, plural, span } from "./words.js";
 
 const EVENTS_SHOWN = 100;
-const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad" }; // gravest last
+const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad" }; // most severe last
 const seen = { look: "ok", closer: "ok", silent: false };
 const band = new SlotBand(byId("slots"), byId("slots-note"));
 const charts = new Charts(byId("charts"));
@@ -41,7 +41,7 @@ function showTotals(look) {
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);
 }
 
-// The word follows the gravest of what this look and the last closer one have found.
+// Shows the worse of two conditions: that of the latest poll, and that of the latest detailed check.
 function showState() {
   const words = Object.keys(CONDITIONS);
   const gravest = words[Math.max(words.indexOf(seen.look), words.indexOf(seen.closer))];
@@ -58,7 +58,7 @@ function showMoving(look) {
   });
   for (const job of look.migrations) {
     const ended = ["success", "failed", "cancelled", "canceled"].includes(job.state.toLowerCase());
-    if (!ended) lines.push(`slots ${job.slots} go from ${name(job.source)} to ${name(job.target)}: ${job.state}`);
+    if (!ended) lines.push(`slots ${job.slots} moving from ${name(job.source)} to ${name(job.target)}: ${job.state}`);
   }
   byId("moving").replaceChildren(...lines.map((line) => make("li", {}, line)));
 }

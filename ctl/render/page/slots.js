@@ -1,5 +1,5 @@
-// The 16,384 slots as one band. A slot that has just changed hands has a mark above, paler with each look; an open one
-// has a mark below.
+// The 16,384 slots as one band. A slot that has just changed owner has a mark above, which fades with each poll;
+// an open slot has a mark below.
 
 import { colour, ink } from "./colours.js";
 import { set } from "./dom.js";
@@ -12,7 +12,7 @@ const MARK = 0.25; // of the height
 export class SlotBand {
   constructor(canvas, note) {
     [this.canvas, this.note] = [canvas, note];
-    this.owners = []; // none before the first look
+    this.owners = []; // empty before the first poll
     this.moved = new Float64Array(SLOTS);
     this.open = new Uint8Array(SLOTS);
     this.names = new Map();
@@ -99,7 +99,7 @@ export class SlotBand {
     const slot = this.cursor;
     const owner = slot === null ? null : this.owners[slot];
     const words = slot === null ? "" : `slot ${slot}: ${owner === null ? "no owner" : this.names.get(owner)}${this.open[slot] ? ", open" : ""}`;
-    const marks = this.open.includes(1) ? "Marked below: slots that are under way. Above: slots that have just arrived." : "";
+    const marks = this.open.includes(1) ? "Marked below: slots being moved. Above: slots that have just arrived." : "";
     const help = "Point at a slot, or use the arrow keys, to see its owner.";
     set(this.note, { textContent: words || marks || help });
     this.canvas.setAttribute("aria-valuenow", slot ?? 0);
@@ -121,7 +121,7 @@ function openAmong(nodes) {
   return open;
 }
 
-// What neighbouring slots have in common, with the first of them and the one after the last.
+// Yields each run of equal values as [value, first slot, slot after the last].
 function* stretches(values) {
   for (let first = 0, end = 0; first < SLOTS; first = end) {
     while (end < SLOTS && values[end] === values[first]) end++;

@@ -1,4 +1,4 @@
-// Figures in words, as ctl writes them on a terminal.
+// Formats figures as ctl does on a terminal.
 
 // 1, 2 or 5 times a power of ten, not below the value.
 export function niceNumber(value) {
@@ -10,7 +10,7 @@ export function niceNumber(value) {
 // A power of ten above the value.
 export const nextPower = (value) => 10 ** Math.max(1, Math.ceil(Math.log10(value || 1)));
 
-// The same of the unit that the size is told in.
+// Like niceNumber, in the unit that the size is shown in.
 export function niceSize(value) {
   const unit = 1024 ** Math.max(0, Math.floor(Math.log(value || 1) / Math.log(1024)));
   return niceNumber(value / unit) * unit;

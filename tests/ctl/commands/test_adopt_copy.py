@@ -101,9 +101,10 @@ def test_without_a_port_free_ones_are_found(original: Any, copy: Any) -> None:
 
 
 def test_nodes_that_run_are_not_adopted(original: Any, copy: Any) -> None:
-    assert "run. Stop them first" in original("adopt-copy", "--yes", status=1).replace("\n     ", ". ")
+    said = original("adopt-copy", "--yes", status=1).replace("\n     ", ". ")
+    assert f"nodes are running in {original.directory}. Stop them first" in said
     folder = original.cluster.node_directory(original.cluster.nodes[0])
-    assert "a node runs with" in original("adopt-copy", str(folder), "--yes", status=1)
+    assert "a running node uses" in original("adopt-copy", str(folder), "--yes", status=1)
 
 
 def test_a_folder_that_is_missing_is_named_before_anything_changes(copy: Any) -> None:

@@ -243,7 +243,7 @@ def test_a_store_that_fails_or_hangs_loses_nothing(source: Any, tmp_path: Path) 
     assert "failed with status 4: no such bucket" in said
     assert "the next run stores it" in said
     hangs = f"sleep 600 & echo $! >{tmp_path}/pid; wait"
-    assert "did not end in 1 s" in source("backup", *options, "--store-with", hangs, status=1)
+    assert "did not finish within 1 s" in source("backup", *options, "--store-with", hangs, status=1)
     pid = int((tmp_path / "pid").read_text())
     wait_until(lambda: not Path(f"/proc/{pid}").exists(), "what the command had started has ended")
     assert len(backups(folder)) == 3
@@ -254,7 +254,7 @@ def test_a_store_that_fails_or_hangs_loses_nothing(source: Any, tmp_path: Path) 
     cuts = PUT.format(store).replace("cp ", "head -c 3000 ").replace('" "', '" >"')
     back = ("--test-restore", "--fetch-with", GET.format(store))
     said = source("backup", *options, "--store-with", cuts, *back, status=1)
-    assert "the store gave back another file than it got: shard-00.rdb has 3,000 bytes" in said
+    assert "the file fetched from the store differs from the one stored: shard-00.rdb has 3,000 bytes" in said
     assert "damaged" not in source("backup", "--verify", str(folder))
     assert len(backups(folder)) == 4
     source("backup", *options, "--store-with", PUT.format(store), *back)

@@ -152,7 +152,7 @@ def test_a_backup_is_restored_into_a_cluster_of_another_shape(
     assert "<h1>Backup b</h1>" in (tmp_path / "b.html").read_text()
     assert made["keys"] == len(before)
     assert [shard["source_role"] for shard in made["shards"]] == ["primary"] * 3
-    assert "every file is as it was written" in source("backup", "--verify", str(tmp_path / "b"))
+    assert "all files are intact" in source("backup", "--verify", str(tmp_path / "b"))
     assert json.loads((tmp_path / "b" / "manifest.json").read_text())["checksum"] == made["checksum"]
     assert f"{len(before):,} keys" in target("restore", str(tmp_path / "b"), "--dry-run")
     done = target.json("restore", str(tmp_path / "b"), "--yes")
@@ -225,7 +225,7 @@ def test_what_the_cluster_has_already_is_never_chosen_over(source: Any, target: 
         assert target.json("restore", where, "--yes", "--skip-existing")["skipped_existing"] == keys
         assert target.json("restore", where, "--yes", "--replace")["keys"] == keys
         assert client.get("string:1") == b"value 1"
-    assert "opposites" in target("restore", where, "--replace", "--skip-existing", status=2)
+    assert "mutually exclusive" in target("restore", where, "--replace", "--skip-existing", status=2)
 
 
 def test_a_restore_that_was_stopped_is_gone_on_with(
@@ -279,14 +279,14 @@ def test_a_damaged_backup_is_refused_before_anything_is_written(
     assert "shard-01.rdb is missing" in damaged("missing", lambda where: (where / "shard-01.rdb").unlink())
     assert "checksum does not match" in damaged("flipped", flip)
     assert "made by a newer ctl" in damaged("newer", newer)
-    assert "not a whole one" in damaged("bare", lambda where: (where / "manifest.json").unlink())
+    assert "an incomplete one" in damaged("bare", lambda where: (where / "manifest.json").unlink())
     assert "is not a directory" in target("restore", str(tmp_path / "none"), "--yes", status=2)
     assert sum(node["keys"] for node in target.json("status")["nodes"]) == 0
 
 
 def test_a_backup_never_overwrites_and_leaves_nothing_when_it_fails(source: Any, tmp_path: Path) -> None:
     (tmp_path / "there").mkdir()
-    assert "exists already" in source("backup", str(tmp_path / "there"), status=2)
+    assert "already exists" in source("backup", str(tmp_path / "there"), status=2)
     assert "is not a directory" in source("backup", str(tmp_path / "no" / "b"), status=2)
     old = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -321,7 +321,9 @@ def test_slots_that_move_meanwhile_are_noticed(
 
     monkeypatch.setattr(Link, "begin", move_then_begin)
     try:
-        assert "the map changed while the backup was taken" in source("backup", str(tmp_path / "b"), status=1)
+        assert "the slot map changed while the backup was taken" in source(
+            "backup", str(tmp_path / "b"), status=1
+        )
     finally:
         give(ids[0])
         for client in (first, second, third):
@@ -397,7 +399,7 @@ def test_files_are_imported(server: Redis, target: Any, tmp_path: Path) -> None:
     aof.write_bytes(
         b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*5\r\n$4\r\nMSET\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\n2\r\n"
     )
-    assert "they would change keys" in target("import", str(aof), "--yes", status=1)
+    assert "they would change existing keys" in target("import", str(aof), "--yes", status=1)
     assert target.json("import", str(aof), "--yes", "--replace")["commands"] == 1
     aof.write_bytes(aof.read_bytes() + b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n")
     assert "in the middle of a command" in target("import", str(aof), "--yes", "--replace", status=1)
@@ -504,5 +506,6 @@ def test_a_source_that_dies_midway_is_told(server: Redis, target: Any) -> None:
 
     killer = threading.Thread(target=die_when_followed)
     killer.start()
-    assert "was lost before all was read" in target("import", address(server), "--yes", "--live", status=3)
+    said = target("import", address(server), "--yes", "--live", status=3)
+    assert f"lost the connection to {address(server)} before all data was read" in said
     killer.join()

@@ -136,7 +136,7 @@ def test_mistakes_are_told_before_anything_is_changed(made: Any) -> None:
         (("--from", "all", "--to", first, "--slots", "17000"), 2, "17000 slots cannot be moved"),
         (("--from", "all", "--to", replica, "--slots", "5"), 1, "is a replica and cannot take slots"),
         (("--from", f"{second},{second}", "--to", first, "--slots", "5"), 2, "named twice"),
-        (("--from", second, "--to", first, "--slot", "16383"), 1, "not of the sources named"),
+        (("--from", second, "--to", first, "--slot", "16383"), 1, "do not belong to the given sources"),
         (("--from", "all", "--to", first, "--slots", "5"), 2, "Add --yes"),
     ]
     for words, status, text in refusals:
@@ -186,7 +186,7 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     assert {reply[1] for reply in replies.values()} == {"77"}
     for node in made.cluster.nodes:
         assert "hash-max-listpack-entries 77" in (made.cluster.node_directory(node) / "node.conf").read_text()
-    assert "knows no directive no-such" in made("set-config", "--yes", "no-such", "1", status=1)
+    assert "has no directive no-such" in made("set-config", "--yes", "no-such", "1", status=1)
     refused = made("set-config", "--yes", "hash-max-listpack-entries", "78", "maxmemory", "x", status=1)
     assert "refused CONFIG SET" in refused
     replies = made.json("call", "CONFIG", "GET", "hash-max-listpack-entries")

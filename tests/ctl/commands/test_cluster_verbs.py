@@ -101,7 +101,7 @@ def test_a_graceful_failover_and_back_loses_nothing_and_is_measured(made: Any) -
         # Named by its primary now: the replica of that is the old primary.
         text = made("failover", f"127.0.0.1:{its_replica}")
         assert f"127.0.0.1:{first} is primary in place of 127.0.0.1:{its_replica}" in text
-        assert "writes of its slots were refused for" in text
+        assert "writes to its slots were refused for" in text
         found = client.mget_nonatomic([f"key:{number}" for number in range(200)])
         assert found == [b"%d" % number for number in range(200)]
     wait_until(lambda: not unlinked(made))
@@ -130,7 +130,9 @@ def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> No
 
 
 def test_force_and_takeover_are_two_ways(made: Any) -> None:
-    assert "exclude each other" in made("failover", str(ports(made)[0]), "--force", "--takeover", status=2)
+    assert "are mutually exclusive" in made(
+        "failover", str(ports(made)[0]), "--force", "--takeover", status=2
+    )
 
 
 def test_stop_and_start_keep_the_cluster(made: Any) -> None:

@@ -25,7 +25,7 @@ def test_ctrl_c_is_heard_at_once_and_says_so_while_something_is_finished(
         os.kill(os.getpid(), signal.SIGINT)
         said = ""
         with trio.CancelScope(shield=True), trio.fail_after(20):
-            while "ctl: stopping after the step" not in said:
+            while "ctl: stopping after the current step" not in said:
                 await trio.sleep(0.01)
                 said += capsys.readouterr().err
         await trio.sleep_forever()

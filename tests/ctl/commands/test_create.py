@@ -38,7 +38,7 @@ def test_from_nothing_to_a_cluster_and_back(
     assert set(map(tuple, values.values())) == {("cluster-node-timeout", "2345")}
     assert "NOAUTH" in ctl("status", "--addr", f"127.0.0.1:{base}", status=3)
     assert "cluster warning" in ctl("status", "--addr", f"127.0.0.1:{base}", SHOAL_PASSWORD="password")
-    assert "holds a cluster already (3 of its 3 nodes running)" in ctl("create", status=1)
+    assert "already holds a cluster (3 of its 3 nodes running)" in ctl("create", status=1)
     assert "cluster warning" in ctl("status", str(base), SHOAL_PASSWORD="password")
     assert "cluster warning" in ctl(
         "status", SHOAL_PASSWORD="password", SHOAL_ADDR=f"127.0.0.1:1,127.0.0.1:{base}"
@@ -70,7 +70,7 @@ def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
 
 def test_durable_needs_replicas_of_our_own(ctl: Any) -> None:
     assert "--durable needs replicas" in ctl("create", "--durable", "--replicas", "0", status=2)
-    assert "another engine" in ctl("create", "--durable", "--server", "redis-server", status=2)
+    assert "a different server" in ctl("create", "--durable", "--server", "redis-server", status=2)
     assert "--durable is for nodes that create starts" in ctl("create", "h:1", "--durable", status=2)
 
 
@@ -122,7 +122,7 @@ def test_if_missing_makes_a_cluster_once(ctl: Any, start_redis: Callable[..., An
     servers[0].process.kill()
     servers[0].process.wait()
     late = ctl("create", *create, "--timeout", "0.5", status=1)
-    assert "not done in time, at: find the cluster" in late
+    assert "timed out at: find the cluster" in late
     assert f"{addresses[0]} does not answer" in late
 
 
@@ -139,7 +139,7 @@ def test_if_missing_starts_a_local_cluster_that_is_there(
     assert again["state"] == "ok"
     assert again["notes"] == ["The cluster already exists and is healthy."]
     assert "holds another cluster: 3 nodes" in ctl("create", "--if-missing", "--nodes", "4", status=1)
-    assert "holds a cluster already" in ctl("create", *create[:-1], status=1)
+    assert "already holds a cluster" in ctl("create", *create[:-1], status=1)
 
 
 def test_nodes_with_slots_are_refused_by_name(ctl: Any, start_redis: Callable[..., Any]) -> None:
@@ -181,7 +181,7 @@ def test_a_node_that_does_not_start_is_reported_with_its_last_words(
     create = ["create", "--nodes", "2", "--replicas", "0", "--server", redis_server_path]
     create += ["--base-port", str(free_run(2))]
     error = ctl.json(*create, "--node-option", "nonsense=3", status=1)
-    assert "ended at once: 'nonsense 3': Bad directive" in error["error"]
+    assert "exited at start-up: 'nonsense 3': Bad directive" in error["error"]
     assert "node.log" in error["hint"]
     assert ctl.cluster.phase == "failed"
     assert not ctl.cluster.running
@@ -201,7 +201,7 @@ def test_a_time_out_stops_what_was_started(
     text = ctl(
         "create", "--server", redis_server_path, "--base-port", str(free_run(6)), "--timeout", "1", status=1
     )
-    assert "not done in time, at: " in text
+    assert "timed out at: " in text
     assert "Allow more time" in text
     assert not ctl.cluster.running
     for verb in ("start", "status", "check"):

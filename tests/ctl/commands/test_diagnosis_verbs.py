@@ -44,14 +44,14 @@ def test_explain_leads_from_the_key_to_the_node_that_has_it(made: Any, nodes: li
     wait_until(lambda: bool(nodes[3].execute_command("DBSIZE")))
     text = made("explain", "{bar}nothing")
     assert "has the hash tag bar" in text
-    assert f"Slot 5061 is owned by 127.0.0.1:{ports(made)[0]}, with configuration epoch 1." in text
-    assert "6 of 6 nodes that answer say so" in text
+    assert f"Slot 5061 is owned by 127.0.0.1:{ports(made)[0]}, with config epoch 1." in text
+    assert "6 of 6 reachable nodes say so" in text
     assert "The key does not exist." in text
     assert f"127.0.0.1:{ports(made)[3]} has a copy." in made("explain", "--key", "bar")
 
 
 def test_explain_a_slot_and_a_node(made: Any, nodes: list[Redis]) -> None:
-    assert "holds 1 key of it" in made("explain", "5061")
+    assert "holds 1 key in it" in made("explain", "5061")
     port = ports(made)[0]
     assert "it answers ctl" in made("explain", f"127.0.0.1:{port}").lower()
     told = made.json("explain", "--node", str(port))
@@ -60,8 +60,8 @@ def test_explain_a_slot_and_a_node(made: Any, nodes: list[Redis]) -> None:
 
 
 def test_explain_takes_one_thing(made: Any) -> None:
-    assert "explain takes one thing" in made("explain", status=2)
-    assert "explain takes one thing" in made("explain", "x", "--slot", "1", status=2)
+    assert "explain takes exactly one argument" in made("explain", status=2)
+    assert "explain takes exactly one argument" in made("explain", "x", "--slot", "1", status=2)
     assert made.json("explain", str(ports(made)[0]))["kind"] == "node"
 
 
@@ -212,7 +212,7 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     text = made("explain", "--node", dead)
     assert "It is FAIL: 5 of 5 nodes consider it failed." in text
     assert "3 primaries have slots, so a majority is 2" in text
-    assert f"{successor} is not elected: it is told never to be." in text
+    assert f"{successor} is not elected: it is configured never to fail over." in text
     assert "cluster-replica-no-failover yes" in text
     assert "has a replica with its data" in made("fix", "--forget", dead, status=1)
     kill(made, 4)

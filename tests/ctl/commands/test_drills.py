@@ -201,7 +201,7 @@ def test_partition_names_what_the_minority_acknowledged_in_vain(shoal: Drills) -
 def test_what_makes_no_sense_is_refused_before_anything_happens(shoal: Drills) -> None:
     assert "no node 9" in shoal("kill", "9", "--yes", status=2)
     assert "not longer than the node time-out" in shoal("pause", "--duration", "0.5", "--yes", status=2)
-    assert "belong together" in shoal("kill", "--fault-command", "true", "--yes", status=2)
+    assert "must be given together" in shoal("kill", "--fault-command", "true", "--yes", status=2)
     assert "needs a confirmation" in shoal("kill", status=2)
     assert "no such directory" in shoal("kill", "--yes", "--report", "/nonexistent/x.md", status=1)
     where = f"127.0.0.1:{shoal.ports[0]}"
@@ -224,7 +224,7 @@ def test_ctrl_c_heals_first_and_then_reports(shoal: Drills) -> None:
         output, _ = process.communicate(timeout=TIMEOUT_S)
         assert node.execute_command("DEBUG", "FAULT", "STATUS")[1] == []
     assert process.returncode == 130
-    assert "Interrupted: the fault was healed before its time." in output
+    assert "Interrupted: the fault was healed early." in output
     assert "acknowledged writes lost" in output
     no_trace(shoal)
 

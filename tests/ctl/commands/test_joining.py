@@ -63,7 +63,7 @@ def test_the_others_must_hear_it(ctl: Any, free_run: Callable[[int], int], unhea
     soon = ("--node-option", "cluster-node-timeout=500")
     ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)), *soon)
     said = ctl("add-node", unheard.address, "--yes", "--timeout", "4", status=1)
-    assert f"does not hear {unheard.address} on the bus" in said
+    assert f"has not heard from {unheard.address} on the bus" in said
     assert "`ctl cluster rollback` undoes what was done" in said
     assert "an add-node was interrupted" in ctl("check", status=1)
     ctl("rollback", "--yes")

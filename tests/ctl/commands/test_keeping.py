@@ -64,7 +64,7 @@ def test_a_stop_keeps_them_and_what_was_edited_meanwhile_counts(
     conf = ctl.directory / str(port) / "node.conf"
     conf.write_text(conf.read_text() + "timeout 77\n")
     os.utime(conf, times=(time.time() + 2,) * 2)  # a node tells its age in whole seconds
-    assert "was changed since its node started, and counts for: timeout." in ctl("stop")
+    assert "was edited after its node started; the file wins for: timeout." in ctl("stop")
     ctl("start")
     assert knows_alice(node(port))
     assert node(port).config_get("maxmemory")["maxmemory"] == "104857600"
@@ -88,7 +88,7 @@ def test_a_file_of_users_is_kept_and_copied(
     users = ctl.directory / str(port) / "users.acl"
     users.write_text(users.read_text() + "user carl on nopass +ping\n")
     os.utime(users, times=(time.time() + 2,) * 2)  # a node tells its age in whole seconds
-    assert "users.acl was changed since its node started, and counts for: user carl." in ctl("stop")
+    assert "users.acl was edited after its node started; the file wins for: user carl." in ctl("stop")
     ctl("start")
     for each in (port, port + 1, port + 2):
         assert knows_alice(node(each))
@@ -112,8 +112,8 @@ def test_a_new_node_has_what_all_others_have_and_the_rest_is_named(
     if started == "by somebody":
         where = [start_peer("redis-server", "--cluster-enabled", "yes").address]
     said = ctl("add-node", *where, "--yes")
-    assert "ACL users that are not the same on all nodes are not given to it: bob;" in said
-    assert "Function libraries that differ between primaries are not given to it: one;" in said
+    assert "ACL users that differ between nodes are not copied: bob;" in said
+    assert "Function libraries that differ between primaries are not copied: one;" in said
     new = node(int(where[0].rpartition(":")[2]) if where else port + 2)
     assert knows_alice(new)
     assert new.acl_getuser("bob") is None
@@ -137,7 +137,7 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
     )
     try:
         said = ctl("upgrade", "--addr", f"127.0.0.1:{port}", "--restart-command", command, "--yes")
-        assert "came back without alice, who was in none of its files; now in one." in said
+        assert "restarted without alice, which had never been saved; ctl restored and saved it." in said
         assert "Settings made with CONFIG SET are lost" in said
         for each in (port, port + 1):
             assert knows_alice(node(each))
@@ -181,4 +181,4 @@ def test_a_restore_names_users_whom_the_cluster_lacks(
     ctl("backup", backup)
     assert "ACL users" not in ctl("restore", backup, "--dry-run")
     node(port).acl_deluser("alice")
-    assert "Those of its cluster that are not so here: alice." in ctl("restore", backup, "--dry-run")
+    assert "These are missing or different here: alice." in ctl("restore", backup, "--dry-run")

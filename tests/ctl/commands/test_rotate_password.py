@@ -158,7 +158,7 @@ def test_a_user_of_a_file_gets_another_one_and_nobody_else_does(
         assert not takes(port, OLD, "app")
         assert takes(port, OLD)
     already = ctl("rotate-password", "app", "--new-password-file", str(secret))
-    assert "nothing to do: this is the password of app on all nodes already" in already
+    assert "nothing to do: app already has this password on all nodes" in already
 
 
 @pytest.mark.needs("redis-8/redis-server")
@@ -181,7 +181,7 @@ def test_where_nodes_do_not_tell_a_client_that_is_refused_gets_the_old_one_back(
         with begun(ctl) as changing:
             said, _ = changing.communicate(timeout=DEADLINE_S)
         assert changing.returncode == 1
-        assert "refused without the old password, which works again now: " in said
+        assert "the old password was restored, because these clients were refused without it: " in said
         assert "Give the client the new password, then `ctl cluster resume`." in said
         assert all(takes(port, password) for port in ports for password in (OLD, NEW))
         login["password"] = NEW
@@ -212,6 +212,6 @@ def test_mistakes_are_told_at_once_and_no_password_is(ctl: Any, free_run: Callab
     )
     assert NEW not in shown
     assert OLD not in shown
-    assert "changes it while clients go on" in ctl("set-config", "requirepass", "x", "--dry-run")
+    assert "changes it without disrupting clients" in ctl("set-config", "requirepass", "x", "--dry-run")
     assert all(takes(port, OLD) for port in ports)
     assert "nothing is unfinished" in ctl("resume")

@@ -123,7 +123,7 @@ def test_it_is_stopped_resumed_and_rolled_back(
             said, _ = changing.communicate(timeout=DEADLINE_S)
         assert changing.returncode == 130
         assert "stopped, and both passwords work" in said
-        assert "`ctl sentinel resume` goes on" in said
+        assert "`ctl sentinel resume` continues" in said
         [journal] = (watched.directory / "ctl-journal").iterdir()
         assert NEW not in journal.read_text()
         assert OLD not in journal.read_text()
@@ -168,7 +168,7 @@ def test_a_sentinel_that_could_not_read_its_file_again_is_spared(
     servers, _ = create(watched, free_run, "--server", program("valkey-9/valkey-server"))
     for unfit in ("two words", "it's"):
         refused = watched("rotate-password", *QUIET, status=1, SHOAL_NEW_PASSWORD=unfit)
-        assert "Take one without spaces and quotes" in refused
+        assert "Choose one without spaces or quotes" in refused
         assert unfit not in refused
     assert takes(servers[0], OLD)
 
@@ -191,4 +191,4 @@ def test_mistakes_are_told_at_once_and_a_plan_can_wait(watched: Any, free_run: C
     watched("apply", plan, "--yes", **given)
     assert takes(sentinels[0], NEW)
     assert not takes(servers[0], OLD)
-    assert "everywhere already" in watched("rotate-password", **given)
+    assert "already has this password everywhere" in watched("rotate-password", **given)

@@ -108,7 +108,7 @@ def test_an_operators_fail_over_tells_how_long_writes_waited(
     assert watched.json("failover")["in_place_of"] == dead
     assert watched.json("start", gone[0])["state"] == "ok"
     watched("start")
-    assert "holds a primary with sentinels already (6 of its 6 nodes running)" in watched("create", status=1)
+    assert "already holds a primary with sentinels (6 of its 6 nodes running)" in watched("create", status=1)
 
 
 def test_what_makes_no_sense_is_refused_before_anything_starts(
@@ -116,10 +116,10 @@ def test_what_makes_no_sense_is_refused_before_anything_starts(
 ) -> None:
     for words, said in (
         (["--sentinels", "2", "--quorum", "3"], "a quorum of 3 cannot be reached by 2 sentinels"),
-        (["--name", "my master"], "is not possible"),
+        (["--name", "my master"], "is invalid"),
         (["--base-port", "11000", "--sentinel-port", "11001"], "other ports with --base-port"),
         (["--durable", "--replicas", "0"], "--durable needs replicas"),
-        (["--user", "bob"], "--user is for servers that run already"),
+        (["--user", "bob"], "--user is for servers that are already running"),
         (["--host", "0.0.0.0"], "is not an address that others can use"),
         (["--node-option", "replicaof=1.2.3.4 5"], "is set by create itself"),
         (["--server", "no-such-program"], "no such program"),
@@ -144,7 +144,7 @@ def record(watched: Any, free_port: Callable[[], int]) -> Path:
 
 
 def test_verbs_of_clusters_and_of_sentinels_do_not_mix(ctl: Any, record: Path) -> None:
-    assert "holds a primary with sentinels, no cluster" in ctl("status", "--dir", str(record), status=2)
+    assert "holds a primary with sentinels, not a cluster" in ctl("status", "--dir", str(record), status=2)
     assert "`ctl sentinel start` starts it" in ctl("create", "--dir", str(record), status=1)
 
 
@@ -173,11 +173,11 @@ def test_replicas_and_sentinels_come_and_go(
         server.flushall()
     assert "Add --yes" in watched("add", stranger.address, status=2)
     already = watched("add", primary, "--yes")
-    assert already == f"nothing to do: {primary} is one of the servers already\n"
+    assert already == f"nothing to do: {primary} is already one of the servers\n"
     assert watched.json("add", primary, "--yes")["added"] is None
     sentinel = made["sentinels"][0]["address"]
     already = watched("add", sentinel, "--sentinel", "--yes")
-    assert already == f"nothing to do: {sentinel} watches mymaster already\n"
+    assert already == f"nothing to do: {sentinel} already watches mymaster\n"
     with_it = watched.json("add", stranger.address, "--yes")
     assert {each["address"] for each in with_it["servers"]} == {primary, replica, stranger.address}
 
@@ -186,7 +186,7 @@ def test_replicas_and_sentinels_come_and_go(
     assert {each["known_replicas"] for each in grown["sentinels"]} == {2}
 
     assert "is the primary" in watched("remove", primary, "--yes", status=1)
-    assert "still runs" in watched("remove", stranger.address, "--yes", status=1)
+    assert "is still running" in watched("remove", stranger.address, "--yes", status=1)
     assert "no server or sentinel 1" in watched("remove", "1", "--yes", status=2)
     left = watched.json("remove", replica, "--yes")
     assert [each["address"] for each in left["servers"]] == [primary, stranger.address]

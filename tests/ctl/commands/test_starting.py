@@ -30,5 +30,5 @@ def test_another_version_than_before_is_told(ctl: Any, free_run: Callable[[int],
     ctl("stop")
     path = ctl.directory / "cluster.json"
     path.write_text(path.read_text().replace(version, "shoal 0.0.1"))
-    assert f"3 nodes run {version}, and ran shoal 0.0.1 before." in ctl("start")
+    assert f"3 nodes now run {version} instead of shoal 0.0.1." in ctl("start")
     assert "before" not in ctl("start")

@@ -73,11 +73,11 @@ def _with_mistakes(ctl: Any, files: Any, elsewhere: tuple[str, str], certificate
 def test_options_that_do_not_go_together(ctl: Any, certificates: Path) -> None:
     node = ("--addr", "127.0.0.1:1", "--tls")
     own = str(certificates / "node.crt")
-    assert "--cert and --key go together" in ctl("status", *node, "--cert", own, status=2)
+    assert "--cert and --key must be given together" in ctl("status", *node, "--cert", own, status=2)
     assert "does not exist" in ctl("status", *node, "--cacert", "nowhere", status=2)
     other_key = str(certificates / "other.key")
     assert "key values mismatch" in ctl("status", *node, "--cert", own, "--key", other_key, status=2)
-    assert "cannot use the authorities in" in ctl("status", *node, "--cacert", other_key, status=2)
+    assert "cannot use the CA certificates in" in ctl("status", *node, "--cacert", other_key, status=2)
 
 
 def test_nodes_without_a_certificate_do_not_start(ctl: Any, free_run: Callable[[int], int]) -> None:

@@ -112,7 +112,7 @@ def test_one_that_nobody_hears_is_put_back_and_the_upgrade_never_was(
     deaf = tripping(f'exec {redis_server_path} "$@" --cluster-announce-bus-port 1', port + 3)
     with counting(port):
         said = ctl("upgrade", "--server", deaf, "--yes", "--timeout", "5", status=1)
-    assert f"127.0.0.1:{port} does not hear 127.0.0.1:{port + 3} on the bus; 0 of 6 nodes" in said
+    assert f"127.0.0.1:{port} has not heard from 127.0.0.1:{port + 3} on the bus; 0 of 6 nodes" in said
     assert f"It runs {ctl.json('status')['nodes'][0]['server']} again." in said
     assert "nothing is unfinished" in ctl("resume")
     assert servers(ctl) == {"shoal": 6}
@@ -125,8 +125,8 @@ def test_one_that_fails_half_way_leaves_a_way_on_and_a_way_back(
     ctl("create", "--base-port", str(port))
     with counting(port):
         said = ctl("upgrade", "--server", tripping("echo no disk; exit 1", port + 1), "--yes", status=1)
-        assert "ended at once: no disk; 4 of 6 nodes are upgraded" in said
-        assert "`ctl cluster resume` goes on, `ctl cluster rollback` undoes" in said
+        assert "exited at start-up: no disk; 4 of 6 nodes are upgraded" in said
+        assert "`ctl cluster resume` continues, `ctl cluster rollback` undoes" in said
         assert servers(ctl) == {"redis": 4, "shoal": 2}
         assert "an upgrade was interrupted" in ctl("status")
         undone = ctl.json("rollback", "--yes")

@@ -91,7 +91,7 @@ async def test_an_end_before_the_end_is_an_error() -> None:
             with pytest.raises(ConnectionLost):
                 await whole(address)
         async with node(ANSWER, *pieces, stays=False) as (address, _):
-            with pytest.raises(RefusedError, match="it started one and aborted it; its log says why"):
+            with pytest.raises(RefusedError, match="it aborted the transfer; its log says why"):
                 await whole(address)
 
 

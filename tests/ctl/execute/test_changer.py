@@ -112,7 +112,7 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
             await trio.sleep(0.01)
     assert changer.outcome is not None
     assert (changer.outcome.status, changer.outcome.document["error"]) == (130, "stopped")
-    with pytest.raises(CtlError, match="nothing is running"):
+    with pytest.raises(CtlError, match="no change running"):
         changer.stop()
 
 

@@ -57,7 +57,7 @@ def test_one_ctl_at_a_time_writes_it(tmp_path: Path, change: Change) -> None:
     journal = Journal.create(tmp_path, change)
     found = read(journal.path)
     assert found is not None
-    with pytest.raises(CtlError, match="another ctl is running"):
+    with pytest.raises(CtlError, match="another ctl is already running"):
         Journal.reopen(found)
     journal.close()
     Journal.reopen(found).finish()

@@ -44,7 +44,7 @@ def test_a_record_of_the_future_is_refused(tmp_path: Path) -> None:
 
 def test_prepare_touches_no_directory_that_is_there(tmp_path: Path) -> None:
     (tmp_path / "7001").mkdir()
-    with pytest.raises(CtlError, match="7001 is there already"):
+    with pytest.raises(CtlError, match="7001 already exists"):
         prepared(tmp_path)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["7001"]
 

@@ -88,7 +88,7 @@ async def test_who_lost_the_lock_may_not_go_on(three: Any) -> None:
     async with taking(three) as lock:
         await three.call(node, "SET", KEY, Owner.me("rebalance").value())
         await wait_until_async(lambda: lock.lost, "the loss is noticed")
-        with pytest.raises(LockLostError, match="was taken by"):
+        with pytest.raises(LockLostError, match=r"lost its lock: .* took it"):
             lock.check()
     # Another's lock is not released with ours.
     assert json.loads(await holder_of(three))["verb"] == "rebalance"
@@ -104,7 +104,7 @@ async def test_a_key_of_the_user_under_that_name_is_left_alone(three: Any, words
             pytest.fail("taken")
     [error] = caught.value.exceptions
     assert isinstance(error, CtlError)
-    assert "is in use and is not a lock of ctl" in error.text
+    assert "is in use and is not ctl's lock" in error.text
     assert await three.call(node, "PTTL", KEY) == -1
     await three.call(node, "DEL", KEY)
 
@@ -124,7 +124,7 @@ async def test_a_holder_that_held_itself_up_takes_it_again(three: Any) -> None:
 async def test_a_lock_that_another_has_taken_is_not_taken_back(three: Any) -> None:
     async with taking(three) as lock:
         await three.call((await _keeper(three)), "SET", KEY, Owner.me("rebalance").value())
-        with pytest.raises(LockLostError, match="was taken by"):
+        with pytest.raises(LockLostError, match=r"lost its lock: .* took it"):
             await lock.regain()
         await three.call((await _keeper(three)), "DEL", KEY)
 

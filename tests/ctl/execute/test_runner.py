@@ -64,7 +64,7 @@ async def test_a_refusal_to_retry_is_retried_until_the_time_is_over(node: Addres
     command = Send(node, ("CLUSTER", "REPLICATE", "0" * 40), retry_on="ERR Unknown node")
     events: list[Event] = []
     async with Fleet(Credentials()) as fleet:
-        with pytest.raises(PlanStoppedError, match=r"not done in time, at: try .*Unknown node"):
+        with pytest.raises(PlanStoppedError, match=r"timed out at: try .*Unknown node"):
             await run(plan_of(command), fleet, events.append, timeout_s=0.2)
     assert sum(isinstance(event, Waiting) for event in events) > 1
 
@@ -98,7 +98,7 @@ async def test_a_node_that_loads_gets_the_command_again(autojump_clock: object) 
 
 async def test_a_node_that_loads_for_ever_is_named(autojump_clock: object) -> None:
     fleet: Any = Answering(*["LOADING x"] * 10_000)
-    with pytest.raises(PlanStoppedError, match=r"not done in time, at: try \(10.0.0.1:7000 says LOADING x\)"):
+    with pytest.raises(PlanStoppedError, match=r"timed out at: try \(10.0.0.1:7000 says LOADING x\)"):
         await run(plan_of(Send(Address("10.0.0.1", 7000), ("PING",))), fleet, lambda _: None, timeout_s=10)
 
 
@@ -143,7 +143,7 @@ async def test_a_server_that_is_no_cluster_node(start_redis: Callable[..., Any])
 async def test_a_sentinel_that_is_taken_for_a_node() -> None:
     said = "ERR unknown command 'CLUSTER', with args beginning with: 'NODES'"
     error = nobody_answers({Address("10.0.0.1", 26379): said})
-    assert error.text == "10.0.0.1:26379: it knows no CLUSTER command"
+    assert error.text == "10.0.0.1:26379: it has no CLUSTER command"
     assert "`ctl sentinel`" in error.hint
 
 

@@ -138,7 +138,7 @@ async def test_the_guard_is_asked_before_anything_is_changed(three: Any) -> None
 async def test_a_map_that_does_not_come_is_named(three: Any) -> None:
     _, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
-        with pytest.raises(CtlError, match="has not heard who owns slots 100 now"):
+        with pytest.raises(CtlError, match="does not know the new owner of slots 100 yet"):
             await agreed(fleet, nodes, {100: "f" * 40}, timeout_s=0.1)
 
 

@@ -59,7 +59,7 @@ def test_a_plan_written_is_the_plan_read(clusters: Any) -> None:
         (lambda d: d["steps"][5].update(slots=[[1, 3]]), "checksum"),
         (lambda d: d.update(format=2), "format 2"),
         (lambda d: d.pop("checksum"), "checksum"),
-        (lambda d: d.pop("format"), "not a plan of ctl"),
+        (lambda d: d.pop("format"), "not a ctl plan"),
     ],
 )
 def test_a_plan_that_was_changed_or_is_of_another_version_is_refused(

@@ -107,7 +107,7 @@ def test_replication_links(clusters: Any) -> None:
 
 def test_a_primary_without_replicas(clusters: Any) -> None:
     found = codes(clusters.build(*clusters.three_shards()[:5]))["no-replica"]
-    assert found.text == "10.0.0.3:7002 has no replica that is alive"
+    assert found.text == "10.0.0.3:7002 has no live replica"
 
 
 def test_a_primary_and_its_replica_on_one_host(clusters: Any) -> None:

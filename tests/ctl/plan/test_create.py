@@ -102,7 +102,9 @@ def test_agreement_needs_every_view(clusters: Any) -> None:
     late_slots = clusters.build(*specs, edit={("z", "b"): {"slots": clusters.slots("")}})
     assert disagreement(shards, late_slots) == "10.0.0.6:7005 does not know the slots of 10.0.0.2:7001"
     late_role = clusters.build(*specs, edit={("a", "z"): {"primary_id": None}})
-    assert disagreement(shards, late_role) == "10.0.0.1:7000 has not heard that 10.0.0.6:7005 is a replica"
+    assert (
+        disagreement(shards, late_role) == "10.0.0.1:7000 does not know yet that 10.0.0.6:7005 is a replica"
+    )
     connecting = clusters.build(*specs, edit={("a", "z"): {"link_up": False}})
     assert disagreement(shards, connecting) == "10.0.0.1:7000 is still connecting to others"
     stranger = clusters.build(*specs, edit={("a", "z"): {"flags": {"handshake"}}})

@@ -113,6 +113,11 @@ def test_who_gets_in(found: Found, is_open: bool | None, protected: str, bind: s
     assert list(found(config=config, open_default_user=is_open)) == ([code] if code else [])
 
 
+def test_one_open_node_is_singular(found: Found) -> None:
+    finding = found(config={"protected-mode": "no", "bind": ""}, open_default_user=True)["open-to-network"]
+    assert finding.text == "10.0.0.1:7000 accepts anybody who can reach the port"
+
+
 def test_versions_are_counted_by_server(clusters: Any) -> None:
     specs = clusters.three_shards()
     for spec in specs:
@@ -136,7 +141,7 @@ def test_what_holds_everywhere_is_told_once(clusters: Any) -> None:
     for spec in specs:
         spec.info = {"maxmemory": "0"}
     (finding,) = diagnose(Examination(Inspection(clusters.build(*specs))))
-    assert finding.text == "maxmemory is 0, no limit, on all nodes"
+    assert finding.text == "maxmemory is 0 (no limit) on all nodes"
     assert len(finding.nodes) == 6
 
 

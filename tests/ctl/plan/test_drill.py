@@ -58,7 +58,7 @@ def test_sides_of_a_partition(
         (["7000", "7000"], "named twice"),
         (["7000|"], "names no node"),
         (["7009"], "no node 7009"),
-        (["7000,7001,7002,7003,7004,7005"], "two sides or more"),
+        (["7000,7001,7002,7003,7004,7005"], "at least two sides"),
     ],
 )
 def test_sides_that_make_no_sense(clusters: Any, sides: list[str], error: str) -> None:

@@ -27,8 +27,7 @@ def test_it_gets_what_all_members_have_alike(clusters: Any) -> None:
     )
     assert (found.users, found.added, found.unsure) == (("al", "default"), ("al",), ("bob", "eve"))
     assert found.risks == (
-        "ACL users that are not the same on all nodes are not given to it: bob, eve;"
-        " `ctl cluster check` says where.",
+        "ACL users that differ between nodes are not copied: bob, eve; `ctl cluster check` says where.",
         "It has ACL users that the others lack: own.",
         "maxmemory is 0 there, and 9 on the others.",
     )

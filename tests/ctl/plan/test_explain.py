@@ -25,14 +25,14 @@ def evidence(explanation: Explanation, start: str) -> tuple[str, ...]:
     [
         (b"foo", "The key foo has no hash tag, so all of it is hashed."),
         (b"{user1}:x", "The key {user1}:x has the hash tag user1, and only that is hashed."),
-        (b"a{}b", "All of the key a{}b is hashed: its braces make no hash tag."),
-        (b"a{b", "All of the key a{b is hashed: its braces make no hash tag."),
+        (b"a{}b", "All of the key a{}b is hashed: its braces do not form a hash tag."),
+        (b"a{b", "All of the key a{b is hashed: its braces do not form a hash tag."),
         (b"}{x}", "The key }{x} has the hash tag x, and only that is hashed."),
     ],
 )
 def test_what_of_a_key_is_hashed(clusters: Any, key: bytes, said: str) -> None:
     explanation = explain_key(Inspection(clusters.build(*clusters.three_shards())), key, {}, [])
-    assert texts(explanation)[:2] == [said, f"That makes slot {key_slot(key)}."]
+    assert texts(explanation)[:2] == [said, f"It hashes to slot {key_slot(key)}."]
 
 
 def test_owner_epoch_replicas_and_who_agrees(clusters: Any) -> None:
@@ -40,14 +40,14 @@ def test_owner_epoch_replicas_and_who_agrees(clusters: Any) -> None:
     inspection = Inspection(clusters.build(*clusters.three_shards(), edit=edit))
     explanation = explain_slot(inspection, 12182, {clusters.node_id("c"): 4})
     assert texts(explanation) == [
-        "Slot 12182 is owned by 10.0.0.3:7002, with configuration epoch 3.",
+        "Slot 12182 is owned by 10.0.0.3:7002, with config epoch 3.",
         "Its replica is 10.0.0.6:7005.",
-        "No move of it is under way.",
-        "10.0.0.3:7002 holds 4 keys of it.",
+        "It is not being moved.",
+        "10.0.0.3:7002 holds 4 keys in it.",
     ]
     assert evidence(explanation, "Slot") == (
-        "5 of 6 nodes that answer say so (CLUSTER NODES)",
-        "10.0.0.6:7005 says nobody",
+        "5 of 6 reachable nodes say so (CLUSTER NODES)",
+        "10.0.0.6:7005 says it has no owner",
     )
     assert explanation.facts["keys"] == 4
 
@@ -58,7 +58,7 @@ def test_a_slot_without_an_owner(clusters: Any) -> None:
     inspection = Inspection(clusters.build(*specs, edit={("b", "a"): {"slots": clusters.slots("0-5460")}}))
     explanation = explain_slot(inspection, 0, {})
     assert texts(explanation)[0] == "Slot 0 has no owner; commands for its keys are refused."
-    assert "10.0.0.2:7001 gives it to 10.0.0.1:7000" in evidence(explanation, "Slot 0")
+    assert "10.0.0.2:7001 assigns it to 10.0.0.1:7000" in evidence(explanation, "Slot 0")
 
 
 def test_an_owner_out_of_service(clusters: Any) -> None:
@@ -75,8 +75,8 @@ def test_an_open_slot_tells_where_its_keys_are(clusters: Any) -> None:
     explanation = explain_slot(inspection, 7, {a: 2, b: 1})
     lines = evidence(explanation, "It is open")
     assert lines[:2] == (
-        "10.0.0.1:7000: MIGRATING, 2 keys of it there",
-        "10.0.0.2:7001: IMPORTING, 1 key of it there",
+        "10.0.0.1:7000: MIGRATING, 2 keys there",
+        "10.0.0.2:7001: IMPORTING, 1 key there",
     )
 
 
@@ -90,7 +90,7 @@ def test_where_the_key_is_and_what(clusters: Any) -> None:
     explanation = explain_key(inspection, b"foo", {}, copies)
     assert texts(explanation)[-3:] == [
         "The key is on 10.0.0.3:7002: string (embstr), 72 bytes of memory, expires in 1.5 s.",
-        "A key of that name is on 10.0.0.1:7000, which does not own its slot and does not let it be read.",
+        "A key of that name is on 10.0.0.1:7000, which does not own its slot and refuses to read it.",
         "10.0.0.6:7005 has a copy.",
     ]
     assert (explanation.facts["type"], explanation.facts["slot"]) == ("string", 12182)

@@ -69,7 +69,7 @@ def test_a_suspicion_of_too_few_is_no_failure(clusters: Any) -> None:
     statement = found(
         about(clusters, "a", clusters.three_shards(), edit), "It is suspected (PFAIL) by 2 nodes"
     )
-    assert "1 of them with a vote; it is not FAIL before 2 of these agree" in statement.text
+    assert "1 of them with a vote; it becomes FAIL when 2 voters agree" in statement.text
 
 
 def test_a_replica_that_could_be_elected(clusters: Any) -> None:
@@ -100,7 +100,7 @@ def test_a_replica_with_old_data(clusters: Any) -> None:
     statement = found(
         about(clusters, "a", specs, edit, {"x": NodeFacts(config=TIMING)}), "10.0.0.4:7003 is not elected"
     )
-    assert statement.text.endswith("its data is 38 s old, and 30 s are allowed.")
+    assert statement.text.endswith("its data is 38 s old, and the limit is 30 s.")
     specs[3].info["master_link_down_since_seconds"] = "31"
     statements = about(clusters, "a", specs, edit, {"x": NodeFacts(config=TIMING)})
     assert found(statements, "Nothing prevents")
@@ -121,14 +121,14 @@ def test_no_majority(clusters: Any) -> None:
     edit["x", "b"] = {"flags": {"fail?"}, "link_up": False}
     statement = found(about(clusters, "x", specs, edit), "10.0.0.4:7003 is not elected")
     assert statement.text.endswith("it could get 1 vote of the 2 that are needed.")
-    assert statement.evidence[1] == "without a vote for it: 10.0.0.1:7000, 10.0.0.2:7001"
+    assert statement.evidence[1] == "cannot vote for it: 10.0.0.1:7000, 10.0.0.2:7001"
 
 
 def test_a_replica_that_does_not_see_the_failure(clusters: Any) -> None:
     specs, edit = failed_a(clusters)
     del edit["x", "a"]
     statement = found(about(clusters, "a", specs, edit), "10.0.0.4:7003 is not elected")
-    assert statement.text.endswith("10.0.0.1:7000 is not FAIL in its own eyes.")
+    assert statement.text.endswith("it does not see 10.0.0.1:7000 as FAIL.")
 
 
 def test_a_primary_without_heirs(clusters: Any) -> None:

@@ -98,7 +98,7 @@ def test_an_open_slot_whose_other_end_is_silent_is_left(clusters: Any) -> None:
     diagnosis = diagnose(clusters, clusters.build(*specs, edit=edit))
     assert settled(diagnosis) == []
     [left] = diagnosis.left
-    assert left.text == "slot 7 stays open: 10.0.0.2:7001 has a part in it and does not answer"
+    assert left.text == "slot 7 stays open: 10.0.0.2:7001 is involved and does not answer"
 
 
 def test_an_open_slot_whose_other_end_is_no_member_goes_back(clusters: Any) -> None:
@@ -166,7 +166,7 @@ def test_uncovered_slots_go_where_their_keys_are_and_else_to_the_smallest(cluste
     assert ("c", "10001", 1) in settled(diagnosis)
     rest = {(owner, slots) for owner, slots, _ in settled(diagnosis)} - {("c", "10001")}
     assert rest == {("b", "10002-10922")}  # b is the smallest, and stays so
-    assert diagnosis.change.risks[0].startswith("Slots that nobody holds keys of become writable")
+    assert diagnosis.change.risks[0].startswith("Slots with no known keys become writable")
 
 
 def test_colliding_epochs_are_bumped_but_for_one(clusters: Any) -> None:
@@ -182,7 +182,7 @@ def test_colliding_epochs_are_bumped_but_for_one(clusters: Any) -> None:
 def test_a_claim_that_others_do_not_believe_gets_a_new_epoch(clusters: Any) -> None:
     edit = {("z", "b"): {"slots": clusters.slots("5461-10900")}}
     [step] = diagnose(clusters, clusters.build(*clusters.three_shards(), edit=edit)).change.steps
-    assert step == Bump(clusters.node_id("b"), "others do not believe its claim to slots 10901-10922")
+    assert step == Bump(clusters.node_id("b"), "other nodes reject its claim to slots 10901-10922")
 
 
 def test_a_slot_that_two_claim_goes_to_the_larger_epoch_only_if_the_other_has_no_keys(clusters: Any) -> None:
@@ -248,7 +248,7 @@ def test_a_plan_can_be_written_and_read_back(clusters: Any) -> None:
     change = diagnose(clusters, clusters.build(*specs, edit=edit), b={7: 1}).change
     assert change_of(to_json(change)) == change
     assert [step_title(step, change.roster) for step in change.steps] == [
-        "give 10.0.0.2:7001 a new configuration epoch",
+        "give 10.0.0.2:7001 a new config epoch",
         "settle 1 slot on 10.0.0.2:7001: 7",
     ]
 

@@ -36,12 +36,12 @@ def test_links_and_answers_on_both_sides(clusters: Any, new: str) -> None:
 )
 def test_what_the_new_node_says_is_not_enough(clusters: Any, new: str, fields: Any) -> None:
     missing = Hearing(new).unmet(of(clusters, old_new=fields))
-    assert missing == "10.0.0.1:7000 does not hear 10.0.0.1:7002 on the bus"
+    assert missing == "10.0.0.1:7000 has not heard from 10.0.0.1:7002 on the bus"
 
 
 def test_nor_is_what_the_others_say(clusters: Any, new: str) -> None:
     missing = Hearing(new).unmet(of(clusters, new_other={"link_up": False}))
-    assert missing == "10.0.0.1:7002 does not hear 10.0.0.1:7001 on the bus"
+    assert missing == "10.0.0.1:7002 has not heard from 10.0.0.1:7001 on the bus"
 
 
 def test_a_ping_under_way_counts_once_there_was_a_later_answer(clusters: Any, new: str) -> None:
@@ -53,7 +53,7 @@ def test_a_ping_under_way_counts_once_there_was_a_later_answer(clusters: Any, ne
 def test_after_a_restart_an_answer_from_before_does_not_count(clusters: Any, new: str) -> None:
     former = of(clusters)
     hearing = Hearing(new, [view for view in former.views if view.myself.node_id != new])
-    assert "does not hear 10.0.0.1:7002" in (hearing.unmet(of(clusters)) or "")
+    assert "has not heard from 10.0.0.1:7002" in (hearing.unmet(of(clusters)) or "")
     later = {"pong_received_ms": 9}
     assert hearing.unmet(of(clusters, old_new=later, other_new=later)) is None
 

@@ -155,5 +155,5 @@ def test_a_pause_that_sentinels_take_for_death_is_warned_of(clusters: Any) -> No
         origin = Origin("there", keys=5, databases=frozenset({0}), watched=watched)
         return " ".join(planned(clusters, origin, mode=mode).risks)
 
-    assert "Give a --pause that is shorter" in risks("cutover", watched=True)
+    assert "Give a shorter --pause" in risks("cutover", watched=True)
     assert "down-after" not in risks("copy", watched=True) + risks("cutover", watched=False)

@@ -28,6 +28,13 @@ def test_either_end_tells_both(clusters: Any) -> None:
     assert change.steps == (Move(a, b, SlotSet([5, 6])), Move(a, c, SlotSet([7])))
 
 
+def test_one_open_slot_is_singular(clusters: Any) -> None:
+    edit = {("a", "a"): {"migrating": {5: clusters.node_id("b")}}}
+    change = plan_leftover(clusters.build(*clusters.three_shards(), edit=edit))
+    assert change is not None
+    assert change.title == "finish 1 open slot"
+
+
 def test_a_slot_that_is_open_three_ways_is_for_fix(clusters: Any) -> None:
     a, b = clusters.node_id("a"), clusters.node_id("b")
     edit = {("a", "a"): {"migrating": {5: b}}, ("c", "c"): {"importing": {5: a}}}

@@ -51,7 +51,7 @@ def test_what_cannot_be_is_refused_by_name(clusters: Any) -> None:
     assert "a replica and cannot take" in refusal(snapshot, ["all"], "7003", 5, None)
     assert "a replica and cannot give" in refusal(snapshot, ["7003"], "7000", 5, None)
     assert "no node 9999" in refusal(snapshot, ["all"], "9999", 5, None)
-    assert "not of the sources named" in refusal(snapshot, ["7001"], "7000", None, SlotSet([16383]))
+    assert "do not belong to the given sources" in refusal(snapshot, ["7001"], "7000", None, SlotSet([16383]))
     [move] = plan_reshard(snapshot, ["7001"], "7000", None, SlotSet([5, 6000]))
     assert move.slots == SlotSet([6000]), "slot 5 is there already"
     assert plan_reshard(snapshot, [], "7000", None, SlotSet([5])) == ()

@@ -43,10 +43,10 @@ def test_all_nodes_or_none(clusters: Any) -> None:
     snapshot = cluster_with_files(clusters)
     known = current(snapshot)
     known[snapshot.members[1].node_id] = {}
-    with pytest.raises(PlanError, match=r"10.0.0.2:7001 knows no directive maxmemory"):
+    with pytest.raises(PlanError, match=r"10.0.0.2:7001 has no directive maxmemory"):
         plan_set_config(snapshot, {"maxmemory": "9"}, known, rewrite=True)
     without = cluster_with_files(clusters, 2)
-    with pytest.raises(PlanError, match=r"10.0.0.3:7002 was started without a file"):
+    with pytest.raises(PlanError, match=r"10.0.0.3:7002 was started without a config file"):
         plan_set_config(without, {"maxmemory": "9"}, current(without), rewrite=True)
     specs = clusters.three_shards()
     specs[4].answers = False

@@ -20,7 +20,7 @@ def test_a_cluster_of_exactly_these_nodes_that_is_well(clusters: Any) -> None:
         ({("a", "b"): {"link_up": False}}, "10.0.0.1:7000 is still connecting to others"),
         ({("b", "z"): {"flags": {"handshake"}}}, "10.0.0.2:7001 does not know 1 of the others"),
         ({("c", "y"): {"flags": {"fail"}}}, "10.0.0.5:7004 is considered failed by others"),
-        ({("x", "a"): {"slots": ()}}, "10.0.0.4:7003 and 10.0.0.1:7000 disagree who owns which slots"),
+        ({("x", "a"): {"slots": ()}}, "10.0.0.4:7003 and 10.0.0.1:7000 disagree on the slot map"),
     ],
 )
 def test_every_view_counts(clusters: Any, edit: Any, said: str) -> None:

@@ -48,13 +48,13 @@ def test_the_terminal_shows_verdict_losses_and_outages(report: Report) -> None:
     print_report(console, report)
     console.file.close()
     text = console.export_text()
-    titles = [line for line in text.splitlines() if line.startswith(("Verdict", "Writes", "Time line"))]
-    assert titles == ["Time line, in ms after the fault", "Writes", "Verdict: FAILED"]
+    titles = [line for line in text.splitlines() if line.startswith(("Verdict", "Writes", "Timeline"))]
+    assert titles == ["Timeline, in ms after the fault", "Writes", "Verdict: FAILED"]
     assert "Interrupted" in text
     assert "healing failed: no" in text
     assert "30 acknowledged writes lost" in text
-    assert "The first 20 lost ones are listed" in text
-    assert "1234, not over" in text
+    assert "The first 20 lost writes are listed" in text
+    assert "1234, ongoing" in text
     assert "CLUSTERDOWN" in text
 
 
@@ -81,6 +81,6 @@ def test_a_page_of_html_is_whole_and_escaped(report: Report) -> None:
     assert "kill &lt;it&gt;" in text
     assert "<it>" not in text
     assert "<td>k29</td>" in text, "all that was lost has its name"
-    assert "s: up to 90 a second, none for 1.2 s" in text
+    assert "s: up to 90 per second, none for 1.2 s" in text
     assert 'class="gap" x="394.0"' in text
     assert "&lt;128&gt;" in text

@@ -62,11 +62,11 @@ def test_a_source_refuses_writes_after_the_cut_over(name: str, start: Any, targe
         assert int(cluster.get("counter")) == seen["acknowledged"] == int(source.get("counter"))
     with pytest.raises(ResponseError, match="Not enough good replicas"):
         source.set("a", 2)
-    assert "refuses writes since a cut-over" in target("import", source.address, "--dry-run")
+    assert "refuses writes after a cut-over" in target("import", source.address, "--dry-run")
     assert "already refuses writes" in target("import", source.address, "--cutover", "--yes", status=1)
 
     said = target("import", source.address, "--reopen", "--yes")
-    assert f"{source.address} takes writes again" in said
+    assert f"{source.address} accepts writes again" in said
     assert source.set("a", 2)
     settings = source.config_get("min-replicas-*")
     assert (settings["min-replicas-to-write"], settings["min-replicas-max-lag"]) == ("0", "0")
@@ -136,7 +136,7 @@ def test_a_cut_over_that_is_stopped_leaves_the_source_as_it_was(
     monkeypatch.setattr(SourceWrites, step, stopped)
     said = target("import", source.address, "--cutover", "--yes", status=status)
     assert "the cut-over did not happen" in said
-    assert f"{source.address} takes writes as before" in said
+    assert f"{source.address} still accepts writes" in said
     with Redis(port=source.port, socket_timeout=5) as client:
         assert client.set("a", 2)  # neither refused nor made to wait
     assert source.config_get("min-replicas-to-write") == {"min-replicas-to-write": "0"}

@@ -90,7 +90,7 @@ def test_a_folder_that_is_none_says_what_to_name(written: Any, target: Any, tmp_
     target("backup", str(tmp_path / "b"))
     assert f"`ctl cluster restore {tmp_path}/b`" in target("import", str(tmp_path / "b"), status=2)
     (tmp_path / "empty").mkdir()
-    assert "has no manifest" in target("import", str(tmp_path / "empty"), status=2)
+    assert "has no AOF manifest" in target("import", str(tmp_path / "empty"), status=2)
     (directory / "appendonlydir" / "other.manifest").write_text("")
     assert "has 2 manifests" in target("import", str(directory / "appendonlydir"), status=2)
 
@@ -154,7 +154,7 @@ def test_files_that_cannot_be_imported_are_told_before_anything_is_written(
         data[len(data) // 2 : len(data) // 2 + 30] = b"x" * 30
         path.write_bytes(data)
 
-    assert "is missing, and appendonly.aof.manifest names it" in refused("missing", Path.unlink)
+    assert "is listed in appendonly.aof.manifest, but missing" in refused("missing", Path.unlink)
     assert "is damaged at byte" in refused("damaged", damage)
     assert "has NEWCMD (1 time), which the cluster does not know" in refused("new", append(b"NEWCMD", b"k"))
     assert "has SWAPDB (1 time), which cannot be imported" in refused("swap", append(b"SWAPDB", b"0", b"1"))

@@ -147,5 +147,5 @@ def test_values_that_the_cluster_refuses_are_named_and_the_others_come(start: An
     assert f"  copy: {why}" in said
     assert "1 key was refused and left out" in said
     said = older("import", source.address, "--yes", "--replace", "--cutover", status=1)
-    assert f"The cut-over did not happen: {source.address} takes writes as before." in said
+    assert f"The cut-over did not happen: {source.address} still accepts writes." in said
     assert source.set("a", 3)

@@ -125,4 +125,4 @@ def test_a_server_that_cannot_make_a_snapshot_is_asked_why(start: Any, target: A
     killer.start()
     said = target("import", source.address, "--yes", status=1)
     killer.join()
-    assert "refused to give a snapshot: it started one and aborted it; its log says why" in said
+    assert "refused to send a snapshot: it aborted the transfer; its log says why" in said

@@ -62,7 +62,7 @@ def test_a_password_is_asked_for_over_tls(
             "other hosts can connect to 10.1.2.3, so the page needs TLS and a password",
         ),
         (("--listen", "0.0.0.0", "--page-password", "x"), "the page needs TLS and a password"),
-        (("--page-cert", "a.pem"), "--page-cert and --page-key go together"),
+        (("--page-cert", "a.pem"), "--page-cert and --page-key must be given together"),
         (("--page-cert", "a.pem", "--page-key", "b.pem"), "cannot use a.pem with key b.pem"),
         (("--page-password", "x"), "a password needs TLS"),
     ],

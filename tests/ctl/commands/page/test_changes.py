@@ -49,7 +49,7 @@ def test_slots_are_moved_after_a_look_at_the_plan(
     press(browser, "Do this")
     browser.until("document.querySelector('#plan').innerText.includes('Done: move 100 slots')")
     assert slots_of(small) == [before[0] - 100, before[1], before[2] + 100]
-    browser.until("document.querySelector('#events').innerText.includes('100 slots went from')")
+    browser.until("document.querySelector('#events').innerText.includes('100 slots moved from')")
 
 
 def test_what_was_stopped_is_undone(
@@ -64,7 +64,7 @@ def test_what_was_stopped_is_undone(
     journal.begin(0)
     journal.close()
     browser.open(dashboard("--dir", str(small.directory), "--interval", "0.2", "--allow-changes"))
-    browser.until("document.querySelector('#changes').innerText.includes('before its end: move 7 slots')")
+    browser.until("document.querySelector('#changes').innerText.includes('interrupted: move 7 slots')")
     press(browser, "Undo it")
     browser.until("document.querySelector('#plan').innerText.includes('Undone: move 7 slots')")
     browser.until("document.querySelector('#changes').innerText === ''")

@@ -22,4 +22,4 @@ def test_a_cluster_tells_which_copies_it_refused(clusters: Any) -> None:
         )
     (found,) = check(clusters.build(*specs))
     assert (found.severity, found.code) == ("info", "refused-copies")
-    assert found.text.endswith("nodes that are alive: 10.0.0.9:7000 (of 10.0.0.1:7000)")
+    assert found.text.endswith("live nodes were refused in the last hour: 10.0.0.9:7000 (of 10.0.0.1:7000)")

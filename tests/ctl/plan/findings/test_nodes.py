@@ -11,7 +11,7 @@ from ctl.plan.findings import nodes
 def test_a_handshake_is_told(clusters: Any) -> None:
     edit = {("a", "z"): {"flags": {"handshake"}}}
     [found] = nodes.handshakes(Inspection(clusters.build(*clusters.three_shards(), edit=edit)))
-    assert (found.severity, found.text) == ("info", "10.0.0.1:7000 is shaking hands with 10.0.0.6:7005")
+    assert (found.severity, found.text) == ("info", "10.0.0.1:7000 is in a handshake with 10.0.0.6:7005")
 
 
 def test_a_node_without_an_address_is_an_error_and_can_be_forgotten(clusters: Any) -> None:

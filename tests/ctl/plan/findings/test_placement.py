@@ -23,7 +23,9 @@ def test_nothing_is_said_where_no_zone_is_told(clusters: Any) -> None:
 def test_a_shard_in_one_zone_would_lose_its_slots(clusters: Any) -> None:
     [found] = placement.shared_zones(in_zones(clusters, a="z1", b="z2", c="z3", x="z1", y="z3", z="z2"))
     assert (found.severity, found.code) == ("warning", "same-zone")
-    assert found.explanation == ("The loss of that zone (z1) would take both, and with them slots 0-5460.")
+    assert found.explanation == (
+        "The loss of that zone (z1) would take down both, and with them slots 0-5460."
+    )
 
 
 def test_a_replica_elsewhere_makes_it_an_info(clusters: Any) -> None:

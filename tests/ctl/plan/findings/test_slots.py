@@ -17,7 +17,7 @@ def test_uncovered_slots_tell_whether_keys_are_left(clusters: Any) -> None:
     specs[1].slots = "5461-10000"
     inspection = Inspection(clusters.build(*specs), held(clusters, c={10001: 3}))
     [found] = slots.uncovered_slots(inspection)
-    assert "Nodes still hold 3 keys of them." in found.explanation
+    assert "Nodes still hold 3 keys in them." in found.explanation
     assert found.action == "ctl cluster fix --cover-uncovered"
     assert found.slots.ranges() == [(10001, 10922)]
 
@@ -49,8 +49,8 @@ def test_a_slot_open_at_one_end_says_which(clusters: Any) -> None:
         f.text for f in slots.open_slots(Inspection(clusters.build(*clusters.three_shards(), edit=edit)))
     ]
     assert texts == [
-        "1 slot from 10.0.0.1:7000 to 10.0.0.2:7001 migrating, and the target does not import it: 7",
-        "1 slot from 10.0.0.1:7000 to 10.0.0.2:7001 importing, and the source does not migrate it: 8",
+        "1 slot from 10.0.0.1:7000 to 10.0.0.2:7001 migrating, but the target is not importing: 7",
+        "1 slot from 10.0.0.1:7000 to 10.0.0.2:7001 importing, but the source is not migrating: 8",
     ]
 
 
@@ -66,7 +66,7 @@ def test_keys_in_another_nodes_slot_are_a_warning(clusters: Any) -> None:
     )
     [found] = slots.foreign_keys(inspection)
     assert (found.severity, found.code) == ("warning", "foreign-keys")
-    assert found.text == "10.0.0.2:7001 holds 3 keys of 2 slots that 10.0.0.1:7000 owns: 7-8"
+    assert found.text == "10.0.0.2:7001 holds 3 keys in 2 slots that 10.0.0.1:7000 owns: 7-8"
 
 
 def test_keys_at_the_target_of_an_open_slot_are_no_strays(clusters: Any) -> None:

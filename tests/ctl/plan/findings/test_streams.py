@@ -49,7 +49,7 @@ def test_a_failed_primary_is_not_said_to_be_replaced_by_it(clusters: Any) -> Non
     failed = next(each for each in check(clusters.build(*specs, edit=edit)) if each.code == "failed")
     assert failed.explanation.startswith("Its replica lacks writes")
     assert failed.action == (
-        "Restart it, or give up those writes: ctl cluster failover 10.0.0.4:7003 --force"
+        "Restart it, or accept the loss of those writes: ctl cluster failover 10.0.0.4:7003 --force"
     )
 
 
@@ -61,7 +61,7 @@ def test_one_that_has_copied_all_data_since(clusters: Any) -> None:
 @pytest.mark.parametrize("name", [{}, {"server_name": "valkey"}])
 def test_servers_that_go_on_without_a_command(clusters: Any, name: dict[str, str]) -> None:
     [(severity, _, text, action)] = told(clusters, **name, unexpected_error_replies="1")
-    assert (severity, text) == ("warning", "10.0.0.4:7003 has passed over 1 command that it could not apply")
+    assert (severity, text) == ("warning", "10.0.0.4:7003 has skipped 1 command that it could not apply")
     assert "dump.rdb" in action
 
 

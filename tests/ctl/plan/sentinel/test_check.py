@@ -39,9 +39,9 @@ def test_what_is_well_has_no_findings(watched: Any) -> None:
         ({"sentinels": {2: {"watches": False}}}, "does-not-watch",
          "sentinel 10.0.0.3:26379 does not watch the primary"),
         ({"sentinels": {2: {"primary": {"ip": "10.0.0.2", "config-epoch": "2"}}}}, "primary-disagreement",
-         "sentinel 10.0.0.3:26379 has not heard who the primary is"),
+         "sentinel 10.0.0.3:26379 does not know the current primary yet"),
         ({"sentinels": {2: {"primary": {"flags": "master,failover_in_progress"}}}}, "failover-under-way",
-         "sentinel 10.0.0.3:26379 has not ended the fail-over"),
+         "sentinel 10.0.0.3:26379 has not finished the fail-over"),
         ({"sentinels": {2: {"primary": {"quorum": "3"}}}}, "settings-drift", None),
         ({"sentinels": {2: {"info": {"sentinel_tilt": "1"}}}}, "tilt", None),
         ({"infos": {1: {"slave_priority": "0"}, 2: {"slave_priority": "0"}}}, "no-candidate", None),
@@ -55,7 +55,7 @@ def test_a_fault_is_found_and_waited_for(watched: Any, what: Any, code: str, mis
 @pytest.mark.parametrize(
     ("sentinels", "action"),
     [
-        ({2: None}, "ctl sentinel check, in some seconds"),
+        ({2: None}, "ctl sentinel check, in a few seconds"),
         ({1: None, 2: None}, "ctl sentinel failover"),
         ({number: {"quorum_problem": "NOQUORUM"} for number in range(3)}, "ctl sentinel failover"),
     ],

@@ -24,7 +24,7 @@ def test_a_replica_and_a_sentinel_may_leave(watched: Any) -> None:
     ("name", "said", "status"),
     [
         ("10.0.0.1:6379", "is the primary", EXIT_FAILED),
-        ("6379", "6379 may mean 10.0.0.1:6379, 10.0.0.2:6379, 10.0.0.3:6379", EXIT_USAGE),
+        ("6379", "6379 is ambiguous: it matches 10.0.0.1:6379, 10.0.0.2:6379, 10.0.0.3:6379", EXIT_USAGE),
         ("7000", "no server or sentinel 7000", EXIT_USAGE),
         ("10.0.0.1:26379", "is needed: 2 sentinels have to agree", EXIT_FAILED),
     ],
@@ -43,7 +43,7 @@ def test_who_is_needed_stays(watched: Any, name: str, said: str, status: int) ->
         ("cluster_enabled:1", "is a node of a cluster"),
         ("role:slave\nmaster_host:10.9.9.9\nmaster_port:1", "is a replica of 10.9.9.9:1"),
         ("role:master\ndb3:keys=7,expires=0", "holds 7 keys"),
-        (f"run_id:{'1' * 40}", "is one of the servers already"),
+        (f"run_id:{'1' * 40}", "is already one of the servers"),
     ],
 )
 def test_who_has_something_to_lose_becomes_no_replica(watched: Any, info: str, said: str) -> None:
