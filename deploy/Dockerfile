@@ -4,7 +4,7 @@
 ARG PYTHON=3.11-slim-bookworm
 
 FROM python:${PYTHON} AS builder
-# For what is compiled; without a compiler the build would fetch one, which takes longer.
+# A compiler for the extension modules. Without it the build would download one, which is slower.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends gcc libc6-dev \
  && rm -rf /var/lib/apt/lists/*
@@ -40,7 +40,7 @@ VOLUME /data
 EXPOSE 6379 16379
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=3 CMD ["node-health"]
-# start-node becomes the node (exec), which handles signals itself as process 1.
+# start-node execs the node, which handles signals itself as process 1.
 ENTRYPOINT ["start-node"]
-# A container's loopback is no guard: who reaches the node is decided by the ports that are published.
+# Protected mode is of no use in a container: the published ports decide who can reach the node.
 CMD ["--protected-mode", "no"]

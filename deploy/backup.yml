@@ -1,6 +1,6 @@
 # A backup every day, tested by a restore, for the cluster of docker-compose.yml:
 #   docker compose -f docker-compose.yml -f deploy/backup.yml up
-# docs/backups.md says which backups stay, and how they get into an object store.
+# docs/backups.md explains which backups are kept, and how to copy them to an object store.
 
 services:
   backup:

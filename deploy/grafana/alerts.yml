@@ -1,4 +1,4 @@
-# Alerts for the metrics of Shoal's nodes. docs/runbook.md says for each what it means and what to do.
+# Alerts for the metrics of Shoal's nodes. docs/runbook.md explains what each one means and what to do.
 groups:
   - name: shoal
     rules:
@@ -16,7 +16,7 @@ groups:
         expr: max(redis_cluster_slots_ok) < 16384
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} of 16384 slots are served", runbook: "docs/runbook.md#shoalslotsunavailable"}
+        annotations: {summary: "only {{ $value }} of 16384 slots are served", runbook: "docs/runbook.md#shoalslotsunavailable"}
       - alert: ShoalWritesFail
         expr: redis_aof_enabled == 1 and redis_aof_last_write_status == 0
         for: 1m
@@ -46,12 +46,12 @@ groups:
         expr: increase(redis_replica_resyncs_full[30m]) > 3
         for: 0m
         labels: {severity: warning}
-        annotations: {summary: "replicas of {{ $labels.instance }} keep copying all data", runbook: "docs/runbook.md#shoalfullsynchronisations"}
+        annotations: {summary: "replicas of {{ $labels.instance }} keep needing full syncs", runbook: "docs/runbook.md#shoalfullsynchronisations"}
       - alert: ShoalStreamErrors
         expr: increase(redis_unexpected_error_replies[15m]) > 0
         for: 0m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} could not apply commands of its primary", runbook: "docs/runbook.md#shoalstreamerrors"}
+        annotations: {summary: "{{ $labels.instance }} could not apply commands from its primary", runbook: "docs/runbook.md#shoalstreamerrors"}
       - alert: ShoalMemoryNearlyFull
         expr: redis_memory_max_bytes > 0 and redis_memory_used_bytes / redis_memory_max_bytes > 0.9
         for: 5m

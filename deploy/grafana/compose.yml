@@ -1,6 +1,6 @@
 # Metrics of the six nodes in Grafana, at http://127.0.0.1:3000 (no login, read only):
 #   docker compose -f docker-compose.yml -f deploy/grafana/compose.yml up
-# Paths are those of docker-compose.yml's directory. Nobody outside of the network reaches the nodes' metrics.
+# Paths are relative to docker-compose.yml. The nodes' metrics are reachable only inside the Compose network.
 
 services:
   node-1:

@@ -1,4 +1,4 @@
-# Which nodes Prometheus asks, and how often: those of docker-compose.yml with grafana/compose.yml on top.
+# Prometheus scrapes the nodes of docker-compose.yml, as extended by grafana/compose.yml.
 global:
   scrape_interval: 15s
 rule_files: [alerts.yml]

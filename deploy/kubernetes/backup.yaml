@@ -1,5 +1,5 @@
 # A backup of the cluster of shoal.yaml every night, tested by a restore:  kubectl apply -f deploy/kubernetes/backup.yaml
-# docs/backups.md says which backups stay, and how they get into an object store.
+# docs/backups.md explains which backups are kept, and how to copy them to an object store.
 
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -8,7 +8,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   resources:
-    # All backups that are kept; with an object store, two.
+    # Room for all retained backups; with an object store, room for two.
     requests: {storage: 20Gi}
 ---
 apiVersion: batch/v1

@@ -8,7 +8,7 @@ metadata:
 stringData:
   password: change-me
 ---
-# Gives each pod a name of its own, ready or not: a node that starts looks for the others by it.
+# Gives each pod a DNS name, ready or not. A starting node uses this service to find the others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,7 +22,7 @@ spec:
     - {name: client, port: 6379}
     - {name: bus, port: 16379}
 ---
-# Where clients begin: any node that serves.
+# The entry point for clients: any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -83,7 +83,7 @@ spec:
             - "5000"
             - --appendonly
             - "yes"
-            # Half of the memory limit below: a child that saves copies what changes meanwhile.
+            # Half of the memory limit below: during a background save, changed pages are copied.
             - --maxmemory
             - 512mb
             - --protected-mode
@@ -92,7 +92,7 @@ spec:
             - $(SHOAL_PASSWORD)
             - --masterauth
             - $(SHOAL_PASSWORD)
-            # A pod's address changes with every restart, its name never: clients are sent to names.
+            # A pod's address changes with every restart but its name does not, so clients are redirected to names.
             - --cluster-announce-ip
             - $(POD_IP)
             - --cluster-announce-hostname
@@ -108,7 +108,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: SHOAL_PASSWORD
               valueFrom: {secretKeyRef: {name: shoal, key: password}}
-            # Longer than cluster-node-timeout and an election: see deploy/bin/start-node.
+            # Longer than cluster-node-timeout plus an election: see deploy/bin/start-node.
             - name: SHOAL_RESTART_DELAY
               value: "10"
           ports:
@@ -124,7 +124,7 @@ spec:
             periodSeconds: 2
             # Ten minutes for a large data set to load.
             failureThreshold: 300
-          # An upgrade goes on to the next pod when this one has its primary's data.
+          # An upgrade moves to the next pod only when this one is in sync with its primary.
           readinessProbe:
             exec: {command: [node-health, --in-step]}
             periodSeconds: 2
@@ -155,7 +155,7 @@ spec:
         resources:
           requests: {storage: 2Gi}
 ---
-# Joins the nodes. Applied again, it finds the cluster there and is content, as long as it has these six nodes.
+# Joins the nodes. If applied again it changes nothing and succeeds, as long as the cluster has these six nodes.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,9 +1,9 @@
 # A primary, two replicas and three sentinels:  docker compose -f deploy/sentinel/compose.yml up
-# Sentinels tell clients an address, the same to all of them. So these containers share this machine's network,
-# where one address is right for everybody. docs/containers.md says more.
+# Sentinels give every client the same address. These containers therefore use the host's network, where one
+# address works for all clients. docs/containers.md says more.
 #
-#   SHOAL_ANNOUNCE   address that clients, servers and sentinels are told   (127.0.0.1: this machine alone)
-#   SHOAL_BIND       address to listen on; 0.0.0.0 for other machines       (127.0.0.1: this machine alone)
+#   SHOAL_ANNOUNCE   address announced to clients, servers and sentinels    (127.0.0.1: this machine only)
+#   SHOAL_BIND       address to listen on; 0.0.0.0 for other machines       (127.0.0.1: this machine only)
 #   SHOAL_PASSWORD   password of servers and sentinels                      (none)
 
 name: shoal-sentinel
@@ -35,7 +35,7 @@ x-environment: &environment
   SHOAL_BIND: ${SHOAL_BIND:-127.0.0.1}
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
   SHOAL_DOWN_AFTER: "5000"
-  # Longer than that and a fail-over: see deploy/bin/start-node.
+  # Longer than SHOAL_DOWN_AFTER plus a fail-over: see deploy/bin/start-node.
   SHOAL_RESTART_DELAY: "10"
 
 services:

@@ -1,13 +1,13 @@
 """Compare and set: a key is written or deleted only while it still has the value the client has seen.
 
-    CAS.SET key expected new [PX milliseconds]    1 when it was set, 0 when the value is another
+    CAS.SET key expected new [PX milliseconds]    1 when it was set, 0 when the value differs
     CAS.DEL key expected                          1 when it was deleted
     CAS.GET key                                   the value and its digest, short enough to send back
     CAS.SETD key digest new                       CAS.SET, but comparing digests of long values
 
-WATCH needs three round trips for this, a script its text and its cache; here it is one command.
+With WATCH this takes three round trips, and a script must be sent and cached; here it is one command.
 
-Arguments: none. The setting cas.digest-bytes (8) is how long digests are.
+Arguments: none. The setting cas.digest-bytes (8) is the length of a digest.
 """
 
 from __future__ import annotations
