@@ -244,7 +244,7 @@ class Claims:
                 kept = kept | (slots & claimed)
         if not kept or ctx.me.is_replica or not self._health.in_touch:
             return NO_SLOTS
-        text = f"Keeping slots {kept}, which {claimer.label} claims but which were moved from there"
+        text = f"Keeping slots {kept}: {claimer.label} claims them, but they were moved here from its shard"
         ctx.log(LogLevel.NOTICE, text)
         if self._epochs.bump():
             self._speaker.broadcast_pong()
@@ -301,7 +301,7 @@ class Claims:
         return newer and same_shard(peer, claimer)
 
     def _redirected(self, slot: int, claimer: Member) -> None:
-        text = f"A failover occurred on the other side of open slot {slot}, which is now {claimer.label}"
+        text = f"A failover occurred on the other side of open slot {slot}: the peer is now {claimer.label}"
         self._ctx.log(LogLevel.NOTICE, text)
         self._ctx.save(fsync=True)
         self._ctx.recheck()
@@ -335,11 +335,11 @@ class Claims:
         self._own_word.stranded |= slots
         disputed = slots & SlotSet.joined(ctx.state.taken.values())
         if disputed:
-            text = f"Leaving slots {disputed}, which were moved here, to their last owner {owner.label}"
+            text = f"Slots {disputed} were moved here, but stay with their previous owner {owner.label}"
             ctx.log(LogLevel.NOTICE, f"{text} until it is certain that this node was not replaced")
         if left := slots - disputed:
             text = f"{owner.label} owns slots {left} now. Their keys stay here, because it may not have them"
-            ctx.log(LogLevel.WARNING, f"{text}: `ctl cluster fix` brings them to it.")
+            ctx.log(LogLevel.WARNING, f"{text}: `ctl cluster fix` moves them there.")
 
     def _may_follow(self, successor: Member, gone: SlotSet) -> bool:
         """Whether the successor's data may replace ours: it is in our shard, or all our keys are in slots

@@ -163,7 +163,7 @@ class Copies:
             return
         if key not in self._seen:
             text = (
-                f"The node at {ip}:{port} is refused: it is a copy of node {member.label}, which lives at"
+                f"The node at {ip}:{port} is refused: it is a copy of node {member.label}, which runs at"
                 f" {member.ip}:{member.port}."
             )
             ctx.log(LogLevel.WARNING, text)
@@ -217,10 +217,10 @@ class Copies:
 
     def _told(self) -> str:
         if not self.disputed:
-            return "The other nodes take this node for the member that it is."
+            return "The other nodes accept this node's identity."
         if self.original:
-            return f"The other nodes know a node at {self.original} by the ID of this one."
-        return "The other nodes wait for this node at its old address."
+            return f"The other nodes know this node's ID at another address, {self.original}."
+        return "The other nodes still expect this node at its old address."
 
     @property
     def may_follow(self) -> bool:
@@ -244,9 +244,9 @@ class Copies:
         for link in list(ctx.links.values()):
             self._links.close(link)
         text = (
-            f"This node is a copy of the one at {self.original}, which is alive. So it stands aside: it"
-            " serves nobody and does not speak to that cluster. `ctl cluster adopt-copy` makes a cluster of"
-            " their own of copied nodes. To take the other node's place, end that one and restart this one."
+            f"This node is a copy of the one at {self.original}, which is still running. It serves no"
+            " clients and does not contact that cluster. `ctl cluster adopt-copy` turns copied nodes into a"
+            " separate cluster. To replace the original node, stop it and restart this one."
         )
         ctx.log(LogLevel.WARNING, text)
         ctx.recheck()
@@ -254,7 +254,7 @@ class Copies:
     @property
     def text(self) -> str:
         """The error message with which a copy refuses requests."""
-        return f"This node is a copy of the one at {self.original} and serves nobody, see its log"
+        return f"This node is a copy of the one at {self.original} and serves no clients, see its log"
 
     def check_is_none(self) -> None:
         """Raises ClusterError for a copy, which can do nothing in a cluster."""

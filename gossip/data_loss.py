@@ -51,16 +51,16 @@ class DataLoss:
             self._until_ms = ctx.now_ms + limit_ms
             ctx.log(
                 LogLevel.WARNING,
-                "This master was restarted without its data: it serves when its replicas have shown what they"
-                f" hold, at most {limit_ms} milliseconds from now.",
+                "This master was restarted without its data: before serving, it waits up to"
+                f" {limit_ms} milliseconds for its replicas to report what data they hold.",
             )
         awaited = sum(not replica.failed for replica in ctx.me.replicas)
         if ctx.host.replicas_in_step() >= awaited:
-            ctx.log(LogLevel.NOTICE, "No replica holds more than this master, which serves from now on.")
+            ctx.log(LogLevel.NOTICE, "No replica has more data than this master, so it starts serving.")
             self._end()
             return False
         if ctx.now_ms >= self._until_ms:
-            text = "No replica has taken over or asked for our data: this master serves without its data."
+            text = "No replica has taken over or asked to sync: this master serves without its data."
             ctx.log(LogLevel.WARNING, text)
             self._end()
             return False

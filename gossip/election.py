@@ -94,7 +94,7 @@ class Voter:
         if refusal:
             ctx.log(LogLevel.WARNING, f"Failover auth denied to {candidate.label}: {refusal}")
         elif self._is_needless(candidate, header):
-            ctx.log(LogLevel.NOTICE, f"Failover auth of {candidate.label} has to wait: its master answers")
+            ctx.log(LogLevel.NOTICE, f"Failover auth for {candidate.label} postponed: its master responds")
             self._postponed = candidate, header
             ctx.timers.by(Duty.VOTE, ctx.now_ms + LOOK_PERIOD_MS)
         else:
@@ -149,7 +149,7 @@ class Voter:
         if not header.message_flags & MessageFlag.FORCE_ACK and (
             0 < header.replicas < min(len(primary.replicas), REPLICAS_MAX)
         ):
-            return f"it knows {header.replicas} of the {len(primary.replicas)} replicas of its master"
+            return f"it knows only {header.replicas} of the {len(primary.replicas)} replicas of its master"
         pause_ms = VOTE_PAUSE_TIMEOUTS * ctx.settings.node_timeout_ms
         left_ms = (
             primary.voted_ms + pause_ms - ctx.now_ms if primary.voted_epoch >= primary.config_epoch else 0
@@ -248,7 +248,7 @@ class Candidate:
     def _await_silence(self, primary: Member) -> None:
         """Our primary is marked failed but is not gone: ping it, and check again soon."""
         ctx = self._ctx
-        self._hindered("Master is flagged as failing, but may be there.")
+        self._hindered("Master is flagged as failing, but may still be alive.")
         if not primary.ping_sent_ms and ctx.now_ms - primary.pong_received_ms >= LOOK_PERIOD_MS:
             self._speaker.ping(primary.link)
         ctx.timers.by(Duty.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
@@ -259,7 +259,9 @@ class Candidate:
     def _unfit(self, *, manual: bool) -> str:
         """Why our data is unfit to replace the primary's; "" if it is fit."""
         if not manual and self._ctx.host.stream() is StreamState.STUCK:
-            return "Writes are missing here that could not be applied. CLUSTER FAILOVER FORCE does without."
+            return (
+                "This replica could not apply some writes. CLUSTER FAILOVER FORCE promotes it without them."
+            )
         if not self._data_is_fresh(manual=manual):
             return (
                 "Disconnected from master for longer than allowed. Please check the"
@@ -383,7 +385,7 @@ class Candidate:
             self._hindered("Waiting the delay before I can start a new failover.")
             ctx.timers.by(Duty.ELECTION, attempt.ask_ms)
         elif not attempt.epoch and not manual and self._may_lack_writes(attempt):
-            self._hindered("Other replicas may have writes that were confirmed and are not here.")
+            self._hindered("Other replicas may have confirmed writes that this replica lacks.")
             ctx.timers.by(Duty.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
         elif not attempt.epoch:
             self._ask(attempt, manual=manual)

@@ -47,7 +47,7 @@ class Down(Enum):
     """Why the cluster's state is not ok, for the log and for people."""
 
     NOT = "ok"
-    DISPUTED = "another node has the ID of this one"
+    DISPUTED = "another node has this node's ID"
     PAUSED = "this node was paused and is waiting to be confirmed by a majority of masters"
     REJOINING = "this node restarted and is waiting to learn the current configuration"
     EMPTY = "this node restarted without its data, which its replicas may have"

@@ -286,7 +286,7 @@ def parse(data: bytes) -> NodesConf:
                 records[number] = record
     for name in ("currentepoch", "lastvoteepoch"):
         if name not in epochs:
-            raise NodesConfError(0, f"no vars line with {name}: the file was cut")
+            raise NodesConfError(0, f"no vars line with {name}: the file is truncated")
     _check_agreement(records, [*leaving, *taken])
     _take_announced(records, announced)
     return NodesConf(
@@ -325,7 +325,7 @@ def parse_node_line(line: str, number: int = 0) -> NodeRecord:
     """
     fields = _fields(line)
     if len(fields) < _FIXED_FIELDS:
-        raise NodesConfError(number, f"{len(fields)} fields where at least {_FIXED_FIELDS} are due")
+        raise NodesConfError(number, f"expected at least {_FIXED_FIELDS} fields, found {len(fields)}")
     node, address, flags, replica_of, ping_sent, pong_received, epoch, link = fields[:_FIXED_FIELDS]
     if link not in ("connected", "disconnected"):
         raise NodesConfError(number, f"link state {link!r} is neither connected nor disconnected")
@@ -389,7 +389,7 @@ def _parse_backup(number: int, text: str) -> Backup | None:
     at_s, _, max_age_s = text.partition(":")
     if not text:
         return None
-    return Backup(*(_parse_number(number, "time of a backup", each) for each in (at_s, max_age_s)))
+    return Backup(*(_parse_number(number, "backup time", each) for each in (at_s, max_age_s)))
 
 
 def _parse_commas(number: int, text: str) -> SlotSet:
@@ -401,7 +401,7 @@ def _parse_by_node(number: int, text: str) -> dict[NodeId, SlotSet]:
     for part in filter(None, text.split("/")):
         node, colon, slots = part.partition(":")
         if not (colon and slots):
-            raise NodesConfError(number, f"{part!r} names no slots of a node")
+            raise NodesConfError(number, f"{part!r} is not of the form node:slots")
         by_node[_parse_id(number, node)] = _parse_commas(number, slots)
     return by_node
 
@@ -409,7 +409,7 @@ def _parse_by_node(number: int, text: str) -> dict[NodeId, SlotSet]:
 def _parse_change(number: int, text: str) -> SlotChange:
     change = _slot_change(text)
     if not change or int(change[1]) >= SLOT_COUNT:
-        raise NodesConfError(number, f"{text!r} is not a change of a slot")
+        raise NodesConfError(number, f"{text!r} is not a valid slot change")
     owner, migrating, importing = (node and _parse_id(number, node) for node in change.groups()[1:])
     return SlotChange(int(change[1]), owner, migrating, importing)
 
@@ -456,7 +456,7 @@ def _parse_flags(number: int, text: str) -> int:
     for name in text.split(","):
         flag = _FLAGS_BY_NAME.get(name.lower())
         if flag is None:
-            raise NodesConfError(number, f"flag {name!r} is not known")
+            raise NodesConfError(number, f"unknown flag {name!r}")
         flags |= flag
     return flags
 
@@ -495,7 +495,7 @@ def _parse_slots(number: int, fields: list[str]) -> tuple[SlotSet, dict[int, Nod
     except ValueError as error:
         raise NodesConfError(number, str(error)) from None
     if len(slots) != sum(last - first + 1 for first, last in ranges):
-        raise NodesConfError(number, "a slot stands there twice")
+        raise NodesConfError(number, "a slot is listed twice")
     return slots, migrating, importing
 
 
@@ -509,25 +509,25 @@ def _check_agreement(records: dict[int, NodeRecord], others: Iterable[NodeId]) -
     myself_line = 0
     for number, record in records.items():
         if record.node in lines_by_node:
-            raise NodesConfError(number, f"node {record.node} is in line {lines_by_node[record.node]} too")
+            raise NodesConfError(number, f"node {record.node} is also on line {lines_by_node[record.node]}")
         lines_by_node[record.node] = number
         _check_role(number, record)
         if owned & record.slots:
-            raise NodesConfError(number, f"slots {owned & record.slots} belong to an earlier line's node")
+            raise NodesConfError(number, f"slots {owned & record.slots} are already owned on an earlier line")
         owned |= record.slots
         if record.flags & NodeFlag.MYSELF:
             if myself_line:
-                raise NodesConfError(number, f"line {myself_line} is flagged myself too")
+                raise NodesConfError(number, f"line {myself_line} is also flagged myself")
             myself_line = number
     if not myself_line:
         raise NodesConfError(0, "no line is flagged myself")
     for number, record in records.items():
         for node in (record.replica_of, *record.migrating.values(), *record.importing.values()):
             if node and node not in lines_by_node:
-                raise NodesConfError(number, f"names node {node}, which has no line")
+                raise NodesConfError(number, f"refers to unknown node {node}")
     for node in others:
         if node not in lines_by_node:
-            raise NodesConfError(0, f"the vars line names node {node}, which has no line")
+            raise NodesConfError(0, f"the vars line refers to unknown node {node}")
 
 
 # --- the state of a node -----------------------------------------------------------------------------------
@@ -631,7 +631,7 @@ def _apply(state: ClusterState, change: SlotChange) -> None:
     """Raises NodesConfError if a node has no line, or if the owner is a replica."""
     nodes = (change.owner, change.migrating, change.importing)
     if unknown := {*nodes} - {"", *state.members}:
-        text = f"a change of slot {change.slot} names node {unknown.pop()}, which has no line"
+        text = f"a change of slot {change.slot} refers to unknown node {unknown.pop()}"
         raise NodesConfError(0, text)
     owner, migrating, importing = (state.members.get(node) for node in nodes)
     if owner is not None and owner.is_replica:

@@ -80,7 +80,7 @@ class OwnWord:
         slots = claimed - SlotSet.joined(newer)
         if not slots:
             return
-        text = f"nodes.conf was older than what others have heard from us: slots {slots} are ours since epoch"
+        text = f"nodes.conf was out of date: other nodes report that we own slots {slots} with config epoch"
         ctx.log(LogLevel.WARNING, f"{text} {epoch}")
         if me.is_replica:
             had_data = ctx.host.has_data()
@@ -112,7 +112,7 @@ class OwnWord:
             self._left, self._left_ms = left, ctx.now_ms
         if ctx.now_ms - self._left_ms < ctx.settings.node_timeout_ms:
             return
-        ctx.log(LogLevel.NOTICE, f"Taking slots {left}, which nobody claims and whose keys are here")
+        ctx.log(LogLevel.NOTICE, f"Taking slots {left}: no node claims them, and their keys are here")
         for slot in left:
             state.importing.pop(slot, None)
         state.assign(left, ctx.me)

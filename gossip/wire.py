@@ -268,7 +268,7 @@ def decode(frame: bytes) -> Message | None:
         raise WireError(f"a frame of {len(frame)} bytes is shorter than any header")
     length, type_ = _check_prefix(frame, 0)
     if length != len(frame):
-        raise WireError(f"the frame says {length} bytes and has {len(frame)}")
+        raise WireError(f"the frame declares {length} bytes but has {len(frame)}")
     if type_ & LIGHT_BIT:
         return _PAYLOADS[type_ ^ LIGHT_BIT](None, memoryview(frame)[LIGHT_HEADER_BYTES:])
     header, gossip_count, extension_count = _decode_header(frame)
@@ -352,7 +352,7 @@ def _decode_heartbeat(
 ) -> Ping:
     gossip_bytes = gossip_count * _GOSSIP.size
     if gossip_bytes > len(body):
-        raise WireError(f"{gossip_count} gossip entries do not fit {len(body)} bytes")
+        raise WireError(f"{gossip_count} gossip entries do not fit in {len(body)} bytes")
     gossip = [
         GossipEntry(_id(node), ping_sent_s, pong_received_s, _ip(ip), port, bus_port, flags, plain_port)
         for node, ping_sent_s, pong_received_s, ip, port, bus_port, flags, plain_port in _GOSSIP.iter_unpack(
@@ -373,16 +373,18 @@ def _decode_extensions(data: bytes, count: int, by_valkey: int) -> Extensions:
     start = 0
     for _ in range(count):
         if len(data) - start < _EXTENSION.size:
-            raise WireError(f"{count} extensions do not fit {len(data)} bytes")
+            raise WireError(f"{count} extensions do not fit in {len(data)} bytes")
         length, type_ = _EXTENSION.unpack_from(data, start)
         if length < _EXTENSION.size or length % 8:
             raise WireError(f"an extension of {length} bytes is not padded to a multiple of 8")
         if length > len(data) - start:
-            raise WireError(f"an extension of {length} bytes does not fit {len(data) - start}")
+            raise WireError(
+                f"an extension of {length} bytes does not fit in the remaining {len(data) - start}"
+            )
         found.add(type_, data[start + _EXTENSION.size : start + length])
         start += length
     if start != len(data):
-        raise WireError(f"{len(data) - start} bytes behind the last extension")
+        raise WireError(f"{len(data) - start} extra bytes after the last extension")
     return found.extensions() if count else _NO_EXTENSIONS
 
 
@@ -447,7 +449,7 @@ def _decode_publish_shard(header: Header | None, body: memoryview) -> Publish:
 
 def _decode_any_publish(header: Header | None, body: memoryview, *, sharded: bool) -> Publish:
     if len(body) < _PUBLISH.size:
-        raise WireError(f"a published message of {len(body)} bytes")
+        raise WireError(f"a published message of {len(body)} bytes is too short")
     channel_bytes, payload_bytes = _PUBLISH.unpack_from(body)
     _check_body(body, _PUBLISH.size + channel_bytes + payload_bytes)
     end = _PUBLISH.size + channel_bytes
@@ -456,7 +458,7 @@ def _decode_any_publish(header: Header | None, body: memoryview, *, sharded: boo
 
 def _decode_module(header: Header | None, body: memoryview) -> Module:
     if len(body) < _MODULE.size:
-        raise WireError(f"a module's message of {len(body)} bytes")
+        raise WireError(f"a module message of {len(body)} bytes is too short")
     module_id, payload_bytes, type_ = _MODULE.unpack_from(body)
     _check_body(body, _MODULE.size + payload_bytes)
     return Module(header, module_id, type_, bytes(body[_MODULE.size :]))
@@ -479,7 +481,7 @@ _BODIES: dict[int, Callable[[Header, memoryview], Message]] = {
 
 def _check_body(body: memoryview, expected_bytes: int) -> None:
     if len(body) != expected_bytes:
-        raise WireError(f"a body of {len(body)} bytes where {expected_bytes} are due")
+        raise WireError(f"expected a body of {expected_bytes} bytes, found {len(body)}")
 
 
 @lru_cache(maxsize=8192)
@@ -496,7 +498,7 @@ _slots = lru_cache(maxsize=1024)(SlotSet.from_bitmap)
 @lru_cache(maxsize=8192)
 def _ip(data: bytes) -> str:
     if data[-1]:
-        raise WireError(f"the address {data!r} has no end")
+        raise WireError(f"the address {data!r} is not NUL-terminated")
     return _text(data)
 
 
@@ -515,13 +517,13 @@ def _text(data: bytes) -> str:
 def _c_string(data: bytes) -> bytes:
     text, end, _padding = data.partition(b"\0")
     if not end:
-        raise WireError(f"the text {data[:64]!r} has no end")
+        raise WireError(f"the text {data[:64]!r} is not NUL-terminated")
     return text
 
 
 def _forgotten(data: bytes) -> ForgottenNode:
     if len(data) != _FORGOTTEN.size:
-        raise WireError(f"a forgotten node of {len(data)} bytes")
+        raise WireError(f"invalid length {len(data)} of a forgotten-node extension")
     node, ttl_s = _FORGOTTEN.unpack(data)
     return ForgottenNode(_id(node), ttl_s)
 
@@ -542,7 +544,7 @@ def _client_ip(version: type[IPv4Address | IPv6Address]) -> Callable[[bytes], st
 
 def _client_port(data: bytes) -> int:
     if len(data) != _PORT.size:
-        raise WireError(f"a port of {len(data)} bytes")
+        raise WireError(f"invalid length {len(data)} of a port extension")
     port: int = _PORT.unpack(data)[0]
     return port
 

@@ -79,6 +79,6 @@ def _report(name: str, what: str) -> str:
     return (
         f"shoal: the Python package '{name}' {what}, and Shoal needs its own package of that name.\n"
         f"       Install Shoal into an environment of its own: python3 -m venv shoal-env, then "
-        f"shoal-env/bin/pip install with the same words as before.\n"
-        f"       If PYTHONPATH is set, take the folder with the other '{name}' out of it."
+        f"shoal-env/bin/pip install with the same arguments as before.\n"
+        f"       If PYTHONPATH is set, remove the folder with the other '{name}' from it."
     )

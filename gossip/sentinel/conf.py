@@ -105,7 +105,7 @@ class _Reader:
 
     def monitor(self, name: str, host: str, port: str, quorum: str) -> None:
         if not is_master_name(name):
-            raise Refusal("A master's name has no commas, spaces or control characters.")
+            raise Refusal("A master's name must not contain commas, spaces or control characters.")
         votes = number_of(quorum, 1, _INT_MAX, "Quorum must be 1 or greater.")
         number = number_of(port, 1, 65535, "Invalid port number")
         if name in self.state.masters:
@@ -224,7 +224,7 @@ def number_of(text: str, low: int, high: int, refusal: str) -> int:
 
 
 def _epoch(text: str) -> int:
-    return number_of(text, 0, _EPOCH_MAX, f"Not an epoch: '{text}'")
+    return number_of(text, 0, _EPOCH_MAX, f"Invalid epoch: '{text}'")
 
 
 _SWITCHES = {

@@ -116,9 +116,9 @@ class Discovery:
         if contradicts and not peer.contradicts:
             self._ctx.log(
                 Level.WARNING,
-                f"The sentinel at {peer.address} has '{master.name}' at {hello.master}, here it is at "
-                f"{master.address}, both by configuration epoch {master.config_epoch}: is one name used for "
-                "two primaries? SENTINEL REMOVE and MONITOR set it right",
+                f"The sentinel at {peer.address} has '{master.name}' at {hello.master}, but this one has "
+                f"it at {master.address}, both with config epoch {master.config_epoch}. Is one name used for "
+                "two primaries? Fix it with SENTINEL REMOVE and SENTINEL MONITOR",
             )
         peer.contradicts = contradicts
 

@@ -180,7 +180,7 @@ class Failovers:
             return
         ctx.log(
             Level.WARNING,
-            f"{master.name} cannot hand over in good order ({refusal}): its replica is promoted",
+            f"{master.name} refused a coordinated failover ({refusal}): promoting its replica directly",
         )
         failover.handing_over = False
         ctx.network.append(Follow(failover.promoted.link.id, None))

@@ -227,7 +227,7 @@ class Links:
         if complaint != link.complaint:
             link.complaint = complaint
             if complaint:
-                self._ctx.log(Level.WARNING, f"{link.address} does not serve us: {complaint}")
+                self._ctx.log(Level.WARNING, f"{link.address} replies to PING with an error: {complaint}")
 
     def renew(self, link: Link) -> None:
         """Reconnect, to apply new credentials or command names."""

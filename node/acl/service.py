@@ -55,7 +55,7 @@ _NOT_SAVED = (
 )
 _PLAIN_WORD = re.compile(rb"[!#-&(-~]+")
 _BOTH = (
-    "Users in the configuration and an ACL file at the same time: please define either an ACL file or "
+    "The configuration has both users and an ACL file: please define either an ACL file or "
     "declare users directly in the configuration, but not both."
 )
 _NO_LONGER = (

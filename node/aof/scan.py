@@ -148,7 +148,7 @@ class Scanner:
         """The next command, None when it is not complete. Raises AofFormatError."""
         count, at = self._header(0, _STAR, "a command")
         if at and count < 1:
-            raise AofFormatError(self.offset, "a command of no words")
+            raise AofFormatError(self.offset, "an empty command")
         words: Request = []
         raw = self._raw
         while at and len(words) < count:
@@ -157,7 +157,7 @@ class Scanner:
             if not start or len(raw) < end + 2:
                 return None
             if raw[end : end + 2] != b"\r\n":
-                raise AofFormatError(self.offset + end, "an argument that is longer than it says")
+                raise AofFormatError(self.offset + end, "an argument longer than its declared length")
             words.append(bytes(raw[start:end]))
             at = end + 2
         if not at:
@@ -191,7 +191,7 @@ class Scanner:
         end = self._raw.find(b"\n")
         if end < 0:
             if len(self._raw) > _ANNOTATION_BYTES_MAX:
-                raise AofFormatError(self.offset, "an annotation without an end")
+                raise AofFormatError(self.offset, "an unterminated annotation")
             return None
         found = Annotation(self.offset, bytes(self._raw[1:end]).rstrip(b"\r"))
         self._drop(end + 1)

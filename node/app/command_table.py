@@ -89,7 +89,7 @@ def _load_modules(modules: Modules, lines: Mapping[str, Sequence[Line]]) -> None
             raise ConfigFileError(f"Can't load module: {wrong}", line) from None
     for name, line in settings.items():
         if name.partition(b".")[0] not in modules.by_name:
-            raise ConfigFileError("No loadmodule line loads the module of this setting", line)
+            raise ConfigFileError("This setting belongs to a module that no loadmodule line loads", line)
 
 
 def _settings_of(module: bytes, lines: Mapping[bytes, Line]) -> Mapping[bytes, bytes]:

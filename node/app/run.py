@@ -113,12 +113,12 @@ class Life:
         parts.lifecycle.exit_status = 1
         used = human(parts.memory.look().used_bytes)
         parts.log.warning(
-            f"Out of memory: the system gives no more, and {used} are used. Set a maxmemory below that."
+            f"Out of memory: the system refused an allocation with {used} in use. Set maxmemory below that."
         )
         try:
             parts.save_last(None)
         except (ShutdownError, MemoryError) as failed:
-            parts.log.warning(f"The data could not be saved: {failed or 'no memory for that either'}")
+            parts.log.warning(f"The data could not be saved: {failed or 'out of memory'}")
 
     async def _serve(
         self, bus_listeners: list[socket.socket], metrics_listeners: list[socket.socket], pid_file: PidFile
@@ -176,7 +176,7 @@ class Life:
         except InUseError as taken:
             raise CannotStartError(str(taken)) from None
         except OSError as failed:
-            self._parts.log.warning(f"No data can be saved to {saving.path}: {failed.strerror}")
+            self._parts.log.warning(f"Cannot save data to {saving.path}: {failed.strerror}")
 
     def _prepare_tls(self) -> None:
         """Raises CannotStartError."""

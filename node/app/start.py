@@ -25,11 +25,11 @@ Usage: shoal-node [/path/to/node.conf] [options] [-]
        shoal-node check-rdb FILE
        shoal-node check-aof [--fix | --salvage] MANIFEST|FILE
 
-Options are directives of redis.conf with two dashes before them:
+Options are redis.conf directives, prefixed with two dashes:
        shoal-node --port 7000 --cluster-enabled yes --save ""
        shoal-node node.conf --loglevel verbose
 
-A sentinel, on port 26379 unless its file has another:
+To run a sentinel (on port 26379, unless its file sets another):
        shoal-node /path/to/sentinel.conf --sentinel
 """
 

@@ -62,7 +62,7 @@ def lookalike(line: bytes) -> str:
     """
     if found := _BLANK_LOOKALIKE.search(line):
         code = f"U+{ord(found.group().decode()):04X}"
-        return f"the character {code} looks like a blank and is none: type a blank in its place"
+        return f"the character {code} looks like a space but is not one: replace it with a space"
     if found := _OPENING_QUOTE.search(line):
         mark = found.group(1).decode()
         return f'{mark} is a typographic quote, which would be part of the value: use straight quotes (")'

@@ -271,7 +271,7 @@ class Cluster:
                 self._cannot_keep(failed)
 
     def _cannot_keep(self, failed: NodesFileError) -> None:
-        self._deps.fatal(f"{failed}; this node ends, since it must not promise what it cannot keep")
+        self._deps.fatal(f"{failed}; exiting, because this node cannot persist its cluster state")
 
     def _settings_changed(self) -> None:
         self.core.settings = core_settings(self._config, self._bus_port)

@@ -50,7 +50,7 @@ _CANNOT_WRITE = b"IOERR error or timeout writing to target instance"
 _CANNOT_READ = b"IOERR error or timeout reading to target instance"
 _REFUSED_CONNECTION = "connection refused"  # Redis sees it when it writes
 _REFUSED = b"ERR Target instance replied with error: "
-_RESTLESS = b"ERR A key kept changing while it was sent, and stays here"
+_RESTLESS = b"ERR A key kept changing while it was being sent, so it stays on this node"
 _NOT_OURS = b"READONLY You can't write against a read only replica."
 _NOT_HERE = b"ERR MIGRATE cannot wait for the target inside a transaction or a script"
 

@@ -50,7 +50,7 @@ class ClientEviction:
                 continue
             total_bytes -= size
             self._stats.evicted_clients += 1
-            self._log.notice(f"Evicting client id={session.id}, for which {size} bytes are kept")
+            self._log.notice(f"Evicting client id={session.id}, which uses {size} bytes")
             session.transport.close(after_output=False)
 
 

@@ -134,8 +134,8 @@ class Eviction:
         self._set_limit(limit_bytes)
         if limit_bytes and (used_bytes := self._watch.look().used_bytes) > limit_bytes:
             self._log.warning(
-                f"maxmemory, {limit_bytes} bytes, is less than what is used, {used_bytes}: keys will be "
-                "evicted, and writes refused when that does not help."
+                f"maxmemory ({limit_bytes} bytes) is below the memory in use ({used_bytes} bytes): keys will "
+                "be evicted, and writes will be refused if that is not enough."
             )
             self._settle(full=self._choice is None and self.is_allowed())  # refuse even the next request
 

@@ -117,7 +117,7 @@ def check(specs: Sequence[CommandSpec], table: Table, categories: Sequence[str])
         try:
             _check_form(spec, categories)
             if b"|" not in spec.name and (spec.name in table.declared or table.lookup(spec.name)):
-                raise ModuleError("there is such a command already")
+                raise ModuleError("a command of this name already exists")
             if spec.name in new:
                 raise ModuleError("it is declared twice")
             holder = spec.name.partition(b"|")[0]
@@ -140,12 +140,12 @@ def _check_form(spec: CommandSpec, categories: Sequence[str]) -> None:
         raise ModuleError("the name of a command must be printable ASCII in upper case")
     arity: Any = spec.arity
     if type(arity) is not int or arity == 0 or abs(arity) < (2 if b"|" in name else 1):
-        raise ModuleError("the arity counts the name (and a subcommand's); negative means at least so many")
+        raise ModuleError("invalid arity: it counts the command and subcommand names; negative is a minimum")
     flags: Any = spec.flags
     if type(flags) is not int:
-        raise ModuleError("flags are those of node.modules.api, joined by |")
+        raise ModuleError("flags must come from node.modules.api, joined by |")
     if spec.flags & Flag.WRITE and spec.flags & Flag.READONLY:
-        raise ModuleError("a command either writes or only reads")
+        raise ModuleError("a command cannot be both WRITE and READONLY")
     for category in spec.categories:
         if category not in categories:
             raise ModuleError(f"there is no category {category}")
@@ -157,14 +157,14 @@ def _check_form(spec: CommandSpec, categories: Sequence[str]) -> None:
 
 def _check_keys(spec: Any, arity: int) -> None:
     if not isinstance(spec, KeySpec):
-        raise ModuleError("keys are made by key(), keys() and counted_keys()")
+        raise ModuleError("keys must be declared with key(), keys() or counted_keys()")
     if not isinstance(spec.begin, Index):
         return
     last = spec.begin.index
     if isinstance(spec.find, Range):
         last += max(spec.find.last, 0)
     if last < 1 or (last >= abs(arity) and not isinstance(spec.find, KeyNum)):
-        raise ModuleError(f"by its arity a request may have no word {last}, which is to be a key")
+        raise ModuleError(f"argument {last} is declared as a key, but the arity does not guarantee it")
 
 
 def _check_signature(spec: CommandSpec) -> None:
@@ -175,7 +175,7 @@ def _check_signature(spec: CommandSpec) -> None:
     except (TypeError, ValueError):
         raise ModuleError(f"its handler must take {len(given)} arguments") from None
     if inspect.iscoroutinefunction(spec.handler):
-        raise ModuleError("its handler must not be async: nothing in a handler waits")
+        raise ModuleError("its handler must not be async: handlers cannot await")
 
 
 def hung_together(commands: Sequence[Command]) -> dict[bytes, Command]:

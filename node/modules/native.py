@@ -49,14 +49,14 @@ class Commands:
     def reply(self, call: Call, *words: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
         if call.changes.log:
-            raise MisuseError(f"{self._title} calls commands after it has changed a key by itself")
+            raise MisuseError(f"{self._title} calls commands after changing a key directly")
         argv = list(words)
         command = self._found(argv)
         session, before = call.session, (call.db, call.slot, call.reply)
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
         slots = list(map(key_slot, keys))
         if not session.from_primary and not all(call.served[slot] for slot in slots):
-            return error(b"ERR %b: a key is not in a slot of this node" % words[0])
+            return error(b"ERR %b: a key is in a slot that this node does not serve" % words[0])
         call.reply = RESP2
         try:
             return self._units().run_within(session, command, argv, slots[0] if slots else call.slot)
@@ -65,15 +65,15 @@ class Commands:
 
     def _found(self, argv: list[bytes]) -> Command:
         if not argv or not all(type(word) is bytes for word in argv):
-            raise MisuseError(f"{self._title} calls a command with words that are not bytes")
+            raise MisuseError(f"{self._title} calls a command with arguments that are not bytes")
         command = self._table.lookup(argv[0])
         if command is not None and command.subcommands and len(argv) > 1:
             command = command.subcommands.get(argv[1].upper())
         name = argv[0].decode("utf-8", "backslashreplace")
         if command is None or not command.arity_fits(len(argv)):
-            raise MisuseError(f"{self._title} calls {name}: no such command, or not with so many words")
+            raise MisuseError(f"{self._title} calls {name}: unknown command or wrong number of arguments")
         if command.flags & Flag.NOSCRIPT:
             raise MisuseError(f"{self._title} calls {name}, which no command may call")
         if command.is_propagated and not self._may_write:
-            raise MisuseError(f"{self._title} calls {name}, and does not declare WRITE")
+            raise MisuseError(f"{self._title} calls {name}, but does not declare WRITE")
         return command

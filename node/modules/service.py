@@ -123,7 +123,7 @@ class Modules:
     def _started(self, source: Source, path: bytes, args: Sequence[bytes], settings: Settings) -> Module:
         assert self._table is not None, "bind comes first"
         if source.name.encode() in self.by_name:
-            raise ModuleError(f"there is a module {source.name} already")
+            raise ModuleError(f"a module named {source.name} is already loaded")
         check(source.specs, self._table, self._categories())
         _set(source, settings(source.name.encode()))
         commands = [self._command(source, spec) for spec in source.specs]
@@ -145,7 +145,7 @@ class Modules:
             elif need in self._services:
                 given.append(self._services[need])
             else:
-                raise ModuleError(f"{spec.name.decode()} needs {need.__name__}, which there is not")
+                raise ModuleError(f"{spec.name.decode()} needs {need.__name__}, which is not available")
         return Command(spec, self._guarded(source.name, spec, given))
 
     def _guarded(self, module: str, spec: CommandSpec, given: list[object]) -> Runner:
@@ -173,8 +173,8 @@ class Modules:
                 if may_wait and not call.session.deny_blocking:
                     return reply
                 reply.cancel()
-                return failed("it must not wait here")
-            return failed(f"it returned {type(reply).__name__} in place of a reply")
+                return failed("it must not block here")
+            return failed(f"it returned {type(reply).__name__} instead of a reply")
 
         def run_as_unit(call: Any, argv: list[bytes]) -> bytes | Block:
             with self._units().unit(call.session):
@@ -185,7 +185,7 @@ class Modules:
                     if mixed:
                         call.rewrite()
                 if mixed and type(reply) is bytes and reply[:1] != b"-":
-                    return failed("it has changed a key by itself, too; replicas are not told")
+                    return failed("it also changed a key directly; that change is not replicated")
                 return reply
 
         return run_as_unit if calls else run

@@ -95,8 +95,8 @@ class Latency:
         if not self.events:
             if not threshold_ms:
                 return (
-                    "Spikes are not recorded: latency-monitor-threshold is 0. To record what takes 100 ms "
-                    "and more: CONFIG SET latency-monitor-threshold 100\n"
+                    "Spikes are not recorded: latency-monitor-threshold is 0. To record events of 100 ms "
+                    "or more, run CONFIG SET latency-monitor-threshold 100\n"
                 )
             return f"Nothing took {threshold_ms} ms or more since recording began.\n"
         lines = [f"Spikes were seen in {len(self.events)} kind(s) of event:", ""]
@@ -111,20 +111,20 @@ class Latency:
             slower_us = self._config[SLOWLOG_LOG_SLOWER_THAN]
             if slower_us < 0 or slower_us > _SLOWLOG_SEES_US:
                 yield (
-                    "The slow log is off or sees only what is very slow. CONFIG SET slowlog-log-slower-than "
-                    "1000 shows commands of a millisecond and more."
+                    "The slow log is off or its threshold is too high. CONFIG SET slowlog-log-slower-than "
+                    "1000 logs commands that take a millisecond or more."
                 )
             else:
                 yield "SLOWLOG GET shows which commands were slow and who sent them."
             yield (
-                "Commands over whole collections (KEYS, SMEMBERS, HGETALL, LRANGE 0 -1, SORT) hold up all "
-                "clients: SCAN and its kin read the same in small steps."
+                "Commands on whole collections (KEYS, SMEMBERS, HGETALL, LRANGE 0 -1, SORT) block all "
+                "clients: use the SCAN family of commands to read the same data in small steps."
             )
-            yield "Removing a large collection takes its time: UNLINK, or many smaller collections."
+            yield "Deleting a large collection is slow: use UNLINK, or split it into smaller collections."
         if b"fast-command" in self.events:
-            yield "Fast commands that are slow point at the machine: swap, or other programs on its cores."
+            yield "Normally fast commands were slow: check the machine for swapping or competition for CPU."
         if b"expire-cycle" in self.events:
-            yield "Many keys expire at once: spread their times to live, or lower active-expire-effort."
+            yield "Many keys expire at once: spread out their TTLs, or lower active-expire-effort."
         if b"fork" in self.events:
             yield "The fork for a snapshot copies the page tables: smaller nodes fork faster."
 

@@ -97,7 +97,7 @@ class MemoryReport:
         """What is wrong with the use of memory, and what to do about it."""
         figures = self.figures()
         if figures.used < _WORTH_LOOKING_BYTES:
-            return "There is too little data (less than 5 MB) for its memory to be judged."
+            return "There is too little data (less than 5 MB) to assess memory use."
         sessions = list(self._sessions())
         replicas = [_buffers_bytes(session) for session in sessions if session.is_replica]
         clients = [_buffers_bytes(session) for session in sessions if not session.is_replica]
@@ -107,15 +107,15 @@ class MemoryReport:
 def _findings(figures: Figures, clients: list[int], replicas: list[int]) -> Iterable[str]:
     if figures.peak > figures.used * _PEAK_RATIO:
         yield (
-            " * Peak: far more memory was in use than is now. The allocators may keep what became free for "
-            "what comes; MEMORY PURGE gives back what can be."
+            " * Peak: memory use was once far higher than it is now. The allocators may keep freed memory "
+            "for reuse; MEMORY PURGE returns as much as possible to the system."
         )
     waste = figures.private - figures.allocated
     if waste > _FRAGMENTATION_BYTES and figures.private > figures.allocated * _FRAGMENTATION_RATIO:
         ratio = figures.private / figures.allocated
         yield (
-            f" * Fragmentation: the process holds {ratio:.2f} times what is in use, "
-            "in pages that are free in part. New values may fit in there; a restart puts all together."
+            f" * Fragmentation: the process holds {ratio:.2f} times the memory in use, because "
+            "its pages are partly free. New values may fill the gaps; a restart compacts the memory."
         )
     if clients and sum(clients) / len(clients) > _CLIENT_BYTES:
         yield (
@@ -124,8 +124,8 @@ def _findings(figures: Figures, clients: list[int], replicas: list[int]) -> Iter
         )
     if replicas and sum(replicas) / len(replicas) > _REPLICA_BYTES:
         yield (
-            " * Replicas: more than 10 MB each wait to be sent. They, or the network, are slower than the "
-            "writes."
+            " * Replicas: their buffers take more than 10 MB on average. The replicas or the network cannot "
+            "keep up with the writes."
         )
 
 

@@ -176,11 +176,15 @@ class NodeMetrics:
 
     def _slow(self) -> Iterator[str]:
         log = self._logs.slow
-        yield gauge(PREFIX + "slowlog_length", "Entries of SLOWLOG.", len(log))
+        yield gauge(PREFIX + "slowlog_length", "Number of SLOWLOG entries.", len(log))
         last = log.latest(1)
         last_id, took_us = (last[0].id, last[0].cost) if last else (0, 0)
-        yield gauge(PREFIX + "slowlog_last_id", "Its newest entry.", last_id)
-        yield gauge(PREFIX + "last_slow_execution_duration_seconds", "How long that took.", took_us / 1e6)
+        yield gauge(PREFIX + "slowlog_last_id", "ID of the newest SLOWLOG entry.", last_id)
+        yield gauge(
+            PREFIX + "last_slow_execution_duration_seconds",
+            "Duration of the newest SLOWLOG entry.",
+            took_us / 1e6,
+        )
         latest = [
             (labels(event_name=name.decode()), event.spikes[-1])
             for name, event in self._latency.events.items()

@@ -58,7 +58,7 @@ async def _answer(stream: trio.SocketStream, pieces: Callable[[], Iterator[str]]
         request += data
     words = request.split(b"\r\n", 1)[0].split(b" ")
     if len(words) != 3 or not words[2].startswith(b"HTTP/1."):
-        await stream.send_all(_reply(b"400 Bad Request", _PLAIN, b"this is no HTTP\n"))
+        await stream.send_all(_reply(b"400 Bad Request", _PLAIN, b"not an HTTP request\n"))
     elif words[0] not in (b"GET", b"HEAD"):
         await stream.send_all(_reply(b"405 Method Not Allowed", _PLAIN, b"only GET\n"))
     elif words[1].partition(b"?")[0] != b"/metrics":

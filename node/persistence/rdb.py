@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from gossip.slots import key_slot
+from node.base.plurals import plural
 from node.compiled.rdb_loader import adopt_keys
 from node.keyspace.database import Database
 from node.observe.access import Accesses
@@ -144,7 +145,7 @@ class RdbLoader:
             raise RdbError(
                 self._reader.offset,
                 f"the key {item.key[:64]!r} holds a value of {item.kind}, which is not supported "
-                "(rdb-skip-module-values yes leaves such keys out)",
+                "(rdb-skip-module-values yes skips such keys)",
             )
         self.has_skipped_modules = True
         self.left_out[f"values of {item.kind}"] += 1
@@ -153,13 +154,14 @@ class RdbLoader:
         """Whether the key's slot was being imported. The source node has all keys of that slot."""
         if key_slot(key) not in self._half_moved:
             return False
-        self.left_out["slots that were being imported, whose owner has them"] += 1
+        self.left_out["an unfinished slot import (the slot's owner still has the data)"] += 1
         return True
 
     def _database(self, index: int) -> Database:
         if index >= len(self._databases):
             raise RdbError(
-                self._reader.offset, f"keys of database {index}, and there are {len(self._databases)} here"
+                self._reader.offset,
+                f"database {index} is out of range (this node has {len(self._databases)})",
             )
         return self._databases[index]
 
@@ -169,7 +171,7 @@ class RdbLoader:
             kept = [pair for pair in pairs if not self._is_half_moved(pair[0])]
             batch = Strings([key for key, _ in kept], [value for _, value in kept], batch.db)
         if self._database(batch.db).adopt_strings(batch.keys, batch.values):
-            raise RdbError(self._reader.offset, "a key twice, in the records before")
+            raise RdbError(self._reader.offset, "duplicate key in the records ending")
         self.keys_loaded += len(batch.keys)
 
     def _store_packed(self, db: int, data: bytes, start: int) -> tuple[int, int, int]:
@@ -203,7 +205,7 @@ class RdbLoader:
         before = database.count
         database.adopt(key, key_slot(key), item.value, expire_at_ms)
         if database.count == before and not self._merge:
-            raise RdbError(self._reader.offset, f"the key {key[:64]!r} twice")
+            raise RdbError(self._reader.offset, f"duplicate key {key[:64]!r}")
         self.keys_loaded += 1
         if self._accesses is not None:
             self._accesses.restore(database, key, item.idle_s, item.freq)
@@ -254,7 +256,7 @@ class RdbFile:
         except RdbError as wrong:
             raise LoadError(
                 f"The RDB file {self.path} cannot be loaded: {wrong}. The file is left as it is; "
-                f"'shoal-node check-rdb {self.path}' tells more."
+                f"run 'shoal-node check-rdb {self.path}' for details."
             ) from wrong
         except OSError as failed:
             raise LoadError(f"Can't read the RDB file {self.path}: {failed.strerror}") from failed
@@ -268,12 +270,12 @@ class RdbFile:
 def tell_left_out(loader: RdbLoader, path: str, log: Log) -> None:
     """Logs the keys that were skipped, and keeps the file if it holds their only copy."""
     for what, count in loader.left_out.items():
-        log.warning(f"Left out of {path}: {count} keys with {what}.")
+        log.warning(f"Not loaded from {path}: {plural(count, 'key')} with {what}.")
     if loader.has_skipped_modules:
         try:
             log.warning(f"The file that holds them is kept as {keep_aside(path)}.")
         except OSError as failed:
-            raise LoadError(f"Can't keep {path}, which holds what is left out: {failed.strerror}") from failed
+            raise LoadError(f"Can't keep {path}, which holds the skipped keys: {failed.strerror}") from failed
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import cast
 
+from node.base.plurals import plural
 from node.rdb.errors import RdbError
 from node.rdb.file import (
     HEADER_BYTES,
@@ -80,7 +81,7 @@ class _Check:
         self._take(reader.close())
         left = len(reader.rest) + sum(map(len, pieces))
         if left:
-            self._say(f"[info] {left} bytes follow the end of the file, and are ignored")
+            self._say(f"[info] Ignoring {plural(left, 'byte')} after the end marker")
 
     def _take(self, items: Iterator[Item]) -> None:
         reader = self._reader
@@ -104,19 +105,18 @@ class _Check:
                 self._db = db
                 self._say(f"[offset {offset}] Selecting DB ID {db}")
             case ResizeDb(key_count=keys, expire_count=expiring):
-                self._say(f"[offset {offset}] {keys} keys announced, {expiring} with an expiry")
+                self._say(f"[offset {offset}] {plural(keys, 'key')} announced, {expiring} with an expiry")
             case SlotInfo():
                 self._slots += 1
             case SlotImport(slots=slots):
-                self._say(
-                    f"[offset {offset}] {len(slots)} slots were being imported: a node drops their keys"
-                )
+                count = plural(len(slots), "slot")
+                self._say(f"[offset {offset}] Unfinished import of {count}: a node drops those keys")
             case ForeignKey(key=key, kind=kind):
                 self.foreign[kind] += 1
                 self._last_key = key
             case Function(code=code):
                 first = code.split(b"\n", 1)[0]
-                self._say(f"[offset {offset}] Library of functions, {len(code)} bytes: {_shown(first)}")
+                self._say(f"[offset {offset}] Function library, {len(code)} bytes: {_shown(first)}")
             case End(checked=checked):
                 text = "Checksum OK" if checked else "The file has no checksum"
                 self._say(f"[offset {offset}] {text}")
@@ -136,15 +136,15 @@ class _Check:
     def say_counts(self) -> None:
         types = ", ".join(f"{count} of type {name}" for name, count in sorted(self._types.items()))
         self._say(f"[info] {self._types.total()} keys read{': ' if types else ''}{types}")
-        self._say(f"[info] {self._expiring} keys with an expiry")
-        self._say(f"[info] {self._expired} keys whose time is over")
+        self._say(f"[info] {plural(self._expiring, 'key')} with an expiry")
+        self._say(f"[info] {plural(self._expired, 'key')} already expired")
         for kind, count in sorted(self.foreign.items()):
             self._say(
-                f"[info] {count} keys hold values of {kind}: a node loads the file without "
-                "them with rdb-skip-module-values yes, and refuses it otherwise"
+                f"[info] {plural(count, 'key')} of {kind}: a node skips such keys "
+                "with rdb-skip-module-values yes, and otherwise refuses the file"
             )
         if self._slots:
-            self._say(f"[info] hints about {self._slots} slots")
+            self._say(f"[info] Size hints for {plural(self._slots, 'slot')}")
 
 
 def _shown(data: bytes) -> str:

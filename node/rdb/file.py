@@ -186,7 +186,7 @@ def read_header(header: bytes, *, relaxed: bool = False) -> int:
     if dialect is None or (dialect is VALKEY) != is_valkey:
         text = digits.decode("ascii", "backslashreplace")
         newer = version and (dialect_of(version, relaxed=True) is VALKEY) == is_valkey
-        hint = " (rdb-version-check relaxed tries it all the same)" if newer else ""
+        hint = " (rdb-version-check relaxed tries to load it anyway)" if newer else ""
         raise RdbError(len(magic), f"RDB version {text} is not known{hint}")
     return version
 
@@ -541,13 +541,13 @@ class RdbReader:
         if code == OP_END:
             return self._read_end()
         assert code == OP_FUNCTION_PRE_RELEASE, code
-        raise RdbError(reader.offset - 1, "functions of a pre-release of Redis 7.0")
+        raise RdbError(reader.offset - 1, "unsupported function format of a Redis 7.0 pre-release")
 
     def _read_select(self) -> SelectDb:
         reader = self._reader
         db = reader.read_length()
         if db >= DATABASE_MAX:
-            raise reader.error(f"database {db}")
+            raise reader.error(f"invalid database number {db}")
         self._db = db
         return SelectDb(db)
 
@@ -602,7 +602,7 @@ class RdbReader:
         for _ in range(reader.read_length()):
             first, last = reader.read_length(), reader.read_length()
             if not first <= last < SLOT_COUNT:
-                raise reader.error(f"an import of the slots {first} to {last}")
+                raise reader.error(f"invalid slot range {first} to {last} in a slot import")
             slots.update(range(first, last + 1))
         return SlotImport(frozenset(slots))
 

@@ -64,7 +64,7 @@ def pass_over_module_aux(reader: Reader) -> None:
     """Skips a module's auxiliary data, which belongs to no key."""
     reader.read_length()
     if reader.read_length() != _UINT:
-        raise reader.error("module data that does not say when to load it")
+        raise reader.error("module auxiliary data without a valid 'when' field")
     reader.read_length()
     pass_over_module_data(reader)
 

@@ -62,5 +62,5 @@ def _damage(data: bytes, length: int) -> RdbError:
                 return RdbError(pos, "LZF copy reaches back before the start")
         made += size
         if made > length:
-            return RdbError(pos, f"LZF data makes more than the announced {length} bytes")
-    return RdbError(pos, f"LZF data makes {made} bytes, not the announced {length}")
+            return RdbError(pos, f"LZF data expands to more than the announced {length} bytes")
+    return RdbError(pos, f"LZF data expands to {made} bytes, not the announced {length}")

@@ -155,7 +155,7 @@ class Reader:
         packed_length = self._checked(self.read_length())
         length = self._checked(self.read_length())
         if length > packed_length * lzf.EXPANSION_MAX:
-            raise self.error(f"{packed_length} bytes of LZF cannot make {length}")
+            raise self.error(f"{packed_length} bytes of LZF cannot expand to {length}")
         start = self.offset
         packed = self.read_bytes(packed_length)
         try:
@@ -165,7 +165,7 @@ class Reader:
 
     def _checked(self, length: int) -> int:
         if length > STRING_BYTES_MAX:
-            raise self.error(f"a string of {length} bytes")
+            raise self.error(f"a string of {length} bytes is too long")
         return length
 
 

@@ -189,7 +189,7 @@ def payload_dialect(payload: bytes, *, relaxed: bool) -> Dialect:
     version = int.from_bytes(payload[-FOOTER_BYTES:-8], "little")
     dialect = dialect_of(version, relaxed=relaxed)
     if dialect is None:
-        raise DumpFooterError(len(payload) - FOOTER_BYTES, f"DUMP payload of version {version}")
+        raise DumpFooterError(len(payload) - FOOTER_BYTES, f"unsupported DUMP payload version {version}")
     return dialect
 
 

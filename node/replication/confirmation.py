@@ -197,7 +197,7 @@ class Confirmation:
             if not was_short:
                 self._log.warning(
                     f"Fewer than {wanted} replicas acknowledge writes: min-replicas-policy is degrade, so "
-                    "writes are answered without them and may be lost in a failover"
+                    "writes succeed without their acknowledgement and may be lost in a failover"
                 )
             self._let_all_go()
         elif self.is_short != was_short:

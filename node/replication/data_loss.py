@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from node.base.plurals import plural
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, REPLICA_REFUSE_EMPTY_PRIMARY
 from node.keyspace.database import Database
@@ -34,8 +35,8 @@ class PrimaryLostData(Exception):  # noqa: N818  a condition of the other side, 
 
     def __init__(self, keys: int, held: int) -> None:
         super().__init__(
-            f"was restarted without its data: it has {keys} keys, and {held} are held here, which are kept "
-            "(replica-refuse-empty-primary)"
+            f"was restarted without its data: it has {plural(keys, 'key')}, so this replica keeps its own "
+            f"{held} (replica-refuse-empty-primary)"
         )
 
 

@@ -292,7 +292,7 @@ class Follower:
                 self._tell(f"Failed trying to load the MASTER synchronization DB from socket: {bad}")
             except StreamError as bad:
                 is_useless = True
-                self._tell(f"The stream of MASTER {host}:{port} cannot be followed: {bad}")
+                self._tell(f"Cannot apply the replication stream of MASTER {host}:{port}: {bad}")
             if self.primary != (host, port):
                 return
             self._set_state(LinkState.CONNECT)
@@ -301,7 +301,7 @@ class Follower:
             else:
                 pause_s = pauses.after_link(held=self._held(), longest_s=longest_s)
             when = f" in {pause_s:g} s" if pause_s >= 1 else ""
-            again = ", for a copy of all data" if self.stuck else ""
+            again = " for a full sync" if self.stuck else ""
             self._log.notice(f"Reconnecting to MASTER {host}:{port}{when}{again}")
             self._hurry = trio.Event()
             with trio.move_on_after(pause_s):
@@ -317,7 +317,7 @@ class Follower:
         if not self.stuck:
             self.deps.replace_primary()
         else:
-            self._log.warning(f"This replica does not take its place, since it lacks writes: {self.stuck}")
+            self._log.warning(f"This replica will not take over, because it lacks writes: {self.stuck}")
 
     def _held(self) -> bool:
         """Whether the connection that has just ended was stable."""

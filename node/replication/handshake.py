@@ -120,7 +120,7 @@ async def ask(
         return FullResync(words[1], offset_read)
     if words[0] == b"+CONTINUE":
         if history is None:
-            raise Refused("Master wants to continue a stream that never began")
+            raise Refused("Master replied +CONTINUE, but this replica asked for a full sync")
         log.notice("Successful partial resynchronization with master.")
         return Continue(words[1] if len(words) == 2 and len(words[1]) == 40 else b"")
     if words[0] in (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN"):

@@ -81,7 +81,7 @@ class Receiver:
             data, rest = data[: length - self.bytes_read], data[length - self.bytes_read :]
             self.bytes_read += len(data)
             if sink.ended:
-                raise Refused("the snapshot of the master ends before its length")
+                raise Refused("the master's snapshot is shorter than its announced length")
             await sink.feed(data)
         await sink.close()
         return rest

@@ -58,7 +58,7 @@ class Refusals:
         is_copy = self._config[directives.REPLICA_READ_ONLY]
         if is_copy and self._config[directives.PROPAGATION_ERROR_BEHAVIOR] != "ignore":
             self._die(
-                f"This replica ends, since it could not apply the command '{title}' of its primary "
+                f"This replica is exiting because it could not apply the command '{title}' from its primary "
                 "(propagation-error-behavior)"
             )
         if command is not None and command.name == b"CLUSTER|SETSLOT":

@@ -41,7 +41,7 @@ CHILDREN_MAX = 8
 _WAITING_MAX = 64  # requests that a client may pipeline
 _READ_BYTES = 64 * 1024
 _ENDED = b"*1\r\n+<endsession>\r\n"
-_NOT_KEPT = b"ERR The script's changes were not kept, since this node takes no writes now"
+_NOT_KEPT = b"ERR The script's changes were not kept, because this node is not accepting writes now"
 
 Change = tuple[int, list[bytes]]
 NewInterpreter = Callable[[Stepping], Interpreter]
@@ -112,9 +112,7 @@ class Debugger:
     def begin(self, session: Session, argv: list[bytes], key_count: int, read_only: bool) -> bytes:
         """EVAL of a session that is `wanted`; the reply comes later. Raises CommandError."""
         if session.deny_blocking or self._nursery is None:
-            raise CommandError(
-                b"ERR A script cannot be debugged here: not in a transaction, nor while loading"
-            )
+            raise CommandError(b"ERR A script cannot be debugged inside a transaction or while loading")
         if len(self._debugged) >= CHILDREN_MAX:
             raise CommandError(b"ERR Too many scripts are being debugged")
         run = Run(session, argv, sha1hex(argv[1]), shebang(argv[1])[0], is_function=False)
@@ -218,7 +216,7 @@ class Debugger:
         try:
             reply = self._run(debugged, self._new_interpreter(stepping))
         except ScriptMemoryError:
-            reply = error(b"ERR Lua has not enough memory for this script")
+            reply = error(b"ERR There is not enough memory in Lua for this script")
         link.sendall(command([b"end", stepping.last_lines(), reply]))
 
     def _run(self, debugged: _Debugged, interpreter: Interpreter) -> bytes:

@@ -49,8 +49,8 @@ _PEERS_LOOK_S = 0.02
 LOAD_TIMEOUT_S = 0.5
 _MASTERDOWN = b"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
 _KILLED = b"ERR Script killed by user with SCRIPT KILL..."
-_LEFT = b"ERR The script ended, having written nothing, since the server was told to end"
-_ENDED = b"ERR The script ended with the server"
+_LEFT = b"ERR The script was stopped before it wrote anything, because the server was asked to shut down"
+_ENDED = b"ERR The script was stopped because the server is shutting down"
 
 Put = tuple[Database, Encoder, int, bool]
 """The state of the session's call before the script, to be restored."""

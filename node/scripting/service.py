@@ -36,7 +36,7 @@ from node.scripting.stepping import Stepping
 from node.session.session import Session
 
 _ERROR = ord("-")
-NO_MEMORY = b"ERR Lua has not enough memory for this script"
+NO_MEMORY = b"ERR There is not enough memory in Lua for this script"
 _FEW_KEYS = {b"%d" % count: count for count in range(10)}
 COLLECT_BYTES = 32 * 1024 * 1024
 """An interpreter that holds more than this after a script collects its garbage."""
@@ -235,9 +235,9 @@ class Scripting:
         if library.hidden_global:
             name, used = _text(library.name), _text(library.hidden_global)
             self._log.warning(
-                f"The library {name} uses '{used}' while it is loaded. Redis and Valkey refuse that, and "
-                "their replicas of this node end, so new libraries may not do it: move it into a function, "
-                "and load the library anew."
+                f"The library {name} uses '{used}' at load time. Redis and Valkey refuse that, and exit "
+                "if they replicate this node, so new libraries may not do it. Move that code into a function "
+                "and load the library again."
             )
 
     def flush_libraries(self) -> None:
@@ -259,7 +259,7 @@ class Scripting:
             try:
                 self.load_library(text, replace=True, obeys=True)
             except CommandError as refused:
-                self._log.warning(f"A library of functions was not loaded: {refused}")
+                self._log.warning(f"A function library was not loaded: {refused}")
 
     def dump(self) -> bytes:
         """FUNCTION DUMP."""

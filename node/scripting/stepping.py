@@ -27,17 +27,17 @@ _COMMANDS = (
     b"redis", b"maxlen", b"abort",
 )  # fmt: skip
 _BY_WORD = {word: name for name in _COMMANDS for word in (name, name[:1])}
-_HELP = b"""Commands of the debugger; the first letter is enough:
+_HELP = b"""Debugger commands; the first letter is enough:
 step, next           Run this line, and stop before the next.
 continue             Run until a breakpoint.
-list [line [count]]  Show so many lines around one; 0 is the current line.
+list [line [count]]  Show count lines around a line; 0 is the current line.
 whole                Show the whole script.
 print [name]         Show all local variables, or one; KEYS and ARGV too.
 break [line ...]     Show or add breakpoints; -line removes one, 0 all.
 trace                Show the stack.
 eval code            Run Lua code, which sees no local variables.
 redis command ...    Run a command.
-maxlen [bytes]       Cut values and replies there; 0 shows all.
+maxlen [bytes]       Truncate values and replies to this length; 0 shows all.
 abort                End the script.
 In the script, redis.debug(value, ...) shows values, and redis.breakpoint() stops before the next line."""
 _ESCAPES = {

@@ -25,8 +25,8 @@ READONLY = b"-READONLY You can't write against a read only replica.\r\n"
 MASTERDOWN = b"-MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.\r\n"
 MISCONF = (
     b"-MISCONF Shoal is configured to save RDB snapshots, but it's currently unable to persist to disk. "
-    b"Commands that may modify the data set are refused while stop-writes-on-bgsave-error says so. The log "
-    b"tells the reason.\r\n"
+    b"Commands that may modify the data set are refused because stop-writes-on-bgsave-error is enabled. "
+    b"See the log for the reason.\r\n"
 )
 LOADING = b"-LOADING Shoal is loading the dataset in memory\r\n"
 

@@ -116,7 +116,7 @@ def _remove_stale(path: str) -> None:
     except FileNotFoundError:
         return
     if not is_socket:
-        raise OSError(errno.EEXIST, "there is a file of that name, which is not a socket")
+        raise OSError(errno.EEXIST, "a file of that name exists and is not a socket")
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.setblocking(False)  # a busy listener's backlog may be full, which also shows that it is alive
         if probe.connect_ex(path) != errno.ECONNREFUSED:
@@ -180,7 +180,7 @@ class Listener:
         try:
             self.socket.accept()[0].close()
         except OSError as failed:
-            self._warn(f"Turning a client away: {failed.strerror}")
+            self._warn(f"Rejecting a client connection: {failed.strerror}")
         self._reserve = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
 
     def writable(self) -> None:

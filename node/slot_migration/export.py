@@ -100,7 +100,7 @@ async def send_in_time(link: Link, data: bytes, timeout_s: float) -> None:
     """Raises Failed if the other end stops reading but keeps the connection open. Raises LinkError."""
     with trio.move_on_after(timeout_s):
         return await link.send(data)
-    raise Failed("The other node did not read in time")
+    raise Failed("Timed out writing to the other node")
 
 
 class Snapshot(Protocol):
@@ -265,7 +265,7 @@ class Export:
         async def hear() -> list[list[bytes]]:
             heard = parser.feed(await stream.read_some())
             if parser.error is not None:
-                raise Failed("The target said what is not of the protocol")
+                raise Failed("Protocol error from the target")
             return [*heard]
 
         self._hear = hear
@@ -368,7 +368,7 @@ class Export:
             for words in await self._hear():
                 if len(words) < 3 or words[0].upper() != b"CLUSTER" or words[1].upper() != b"SYNCSLOTS":
                     shown = b" ".join(words)[:64].decode("utf-8", "backslashreplace")
-                    raise Failed(f"The target said what is not of the protocol: {shown}")
+                    raise Failed(f"Protocol error from the target: {shown}")
                 self._heard(words[2].upper(), words[3:])
 
     async def _watch_target(self, _link: Link) -> None:
@@ -461,7 +461,7 @@ class Export:
             for _ in range(TURNS_BETWEEN):
                 await trio.lowlevel.checkpoint()
             interval_s = max(interval_s / 2, RETRY_MIN_S)
-        raise Failed(f"The target did not take the slots over in {PAUSES_MAX} pauses")
+        raise Failed(f"The target did not take over the slots within {PAUSES_MAX} write pauses")
 
     async def _until(self, condition: Callable[[], bool], timeout_s: float = math.inf) -> None:
         with trio.move_on_after(timeout_s):
@@ -539,7 +539,7 @@ class Export:
             if theirs is False and not self.job.ended:
                 self.end(State.FAILED, "The target did not take over the slots that it was granted")
             elif theirs is None and await self._node.is_alone_owner(self):
-                self.end(State.FAILED, "The target failed before anybody heard that it took over the slots")
+                self.end(State.FAILED, "The target failed before any node saw it take over the slots")
             await self._until(lambda: False, ASK_S)
 
     async def _owned_by_target(self) -> bool | None:

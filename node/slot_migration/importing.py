@@ -92,7 +92,7 @@ class Import:
 
     def _apply(self, argv: list[bytes]) -> None:
         if self.job.state not in _WITH_DATA:
-            self.fail("Data came before they were to come")
+            self.fail("The source sent data too early")
             return
         session = self._session
         assert session is not None
@@ -102,7 +102,7 @@ class Import:
         try:
             self.staging.apply(session, argv)
         except StagingError as wrong:
-            self.fail(f"Failed to process a command of the source: {wrong}")
+            self.fail(f"Failed to process a command from the source: {wrong}")
 
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
         state = self.job.state

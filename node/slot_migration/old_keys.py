@@ -20,6 +20,7 @@ import trio
 
 from gossip.member import Member
 from gossip.slots import SlotSet
+from node.base.plurals import plural
 from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
 from node.resp.client import Client, ReplyError
@@ -144,9 +145,9 @@ class OldKeys:
         if not slots:
             return
         count = count_in_slots(self._databases, slots)
-        text = f"Old files have brought back {count} keys of slots {slots}, which stay here"
-        why = f"{owner.label} owns these slots, and does not have the keys"
-        self._log.warning(f"{text}: {why}. `ctl cluster fix` brings them there.")
+        text = f"Keeping {plural(count, 'key')} of slots {slots}, loaded from old files"
+        why = f"{owner.label} owns these slots but does not have the keys"
+        self._log.warning(f"{text}: {why}. `ctl cluster fix` moves them there.")
         self.slots -= slots
         self._cluster.order(lambda core, now_ms: core.keep_keys(slots, now_ms))
 

@@ -177,7 +177,7 @@ class Pull(Import):
             with trio.move_on_after(self._host.timeout_s()):
                 data = await stream.read_some()
             if not data:
-                raise Failed("The source's snapshot did not go on in time")
+                raise Failed("Timed out waiting for the source's snapshot")
             await self._apply_all(parser, data)
         self.job.move(State.WAITING_FOR_PAUSED)
 
@@ -193,7 +193,7 @@ class Pull(Import):
                 self._host.settle()
                 await trio.lowlevel.checkpoint()
         if parser.error is not None:
-            raise Failed("The source sent what is not of the protocol")
+            raise Failed("Protocol error from the source")
         self._host.settle()
         await trio.lowlevel.checkpoint()
 
@@ -214,7 +214,7 @@ class Pull(Import):
                 return
             now_ms = self._host.now_ms()
             if now_ms - heard_ms > self._host.timeout_s() * 1000:
-                raise Failed("The source's changes did not go on in time")
+                raise Failed("Timed out waiting for changes from the source")
             if not self._changes or now_ms - told_ms > ACK_S * 1000:
                 self._first_ack_ms, told_ms = min(self._first_ack_ms, now_ms), now_ms
                 applied = protocol.message(b"ACK", b"wait-stream-eof", b"%d" % self._applied_bytes)
@@ -254,7 +254,7 @@ class Pull(Import):
         self._host.when_replicated(replicated.set, self._host.max_pause_ms() // 2)
         await replicated.wait()
         if self._host.now_ms() - self._first_ack_ms > SURE_MS and not await self._is_awaited():
-            raise Failed("The source has not waited for the slots to be taken over")
+            raise Failed("The source stopped waiting before the slots were taken over")
         self.job.move(State.GRANTED)
         if not self._host.take_over(self, 0):
             raise Failed("This node is handing over slots itself")

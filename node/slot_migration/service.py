@@ -105,7 +105,7 @@ class Migrations:
         """
         self.tracking.settle_open()
         if self.tracking.is_staging:
-            raise CommandError(b"TRYAGAIN Imports from before the restart are still being settled")
+            raise CommandError(b"TRYAGAIN Imports from before the restart are still being resolved")
         self.target.establish(session, words)
 
     def refuse_if_moving(self, slot: int) -> None:

@@ -111,7 +111,9 @@ class Source:
             raise CommandError(b"ERR Destination node is not a master")
         last = self._exports.get(name)
         if last is not None and last.job.target == target.node_id:
-            last.end(State.FAILED, "The target has begun anew")  # so it has not taken the slots, and will not
+            last.end(
+                State.FAILED, "The target restarted the migration"
+            )  # so it has not taken the slots, and will not
         if any(self.moves(slot) for slot in slots):
             raise CommandError(b"ERR Another ASM task is already in progress")
         me, before = self._cluster.core.state.me.node_id, self._jobs.find(name)

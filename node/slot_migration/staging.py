@@ -81,7 +81,7 @@ class Staging:
                 return
         slot = key_slot(argv[1]) if command.has_one_key else self._slot_of(command, argv)
         if not self._served[slot]:
-            raise StagingError(f"a key of slot {slot}, which is not imported")
+            raise StagingError(f"a key of slot {slot}, which is not being imported")
         self._run(session, command, argv, slot)
 
     def apply_ordinary(self, session: Session, requests: list[list[bytes]]) -> int:
@@ -151,7 +151,7 @@ class Staging:
             del call.session
         if type(reply) is not bytes or reply[:1] == b"-":
             changes.clear()
-            raise StagingError(f"{command.name.decode()} was answered {reply!r}")
+            raise StagingError(f"{command.name.decode()} returned {reply!r}")
         if changes.log:
             told = changes.rewritten if changes.rewritten is not None else [(call.db.index, argv)]
             for db_index, words in told:

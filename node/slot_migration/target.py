@@ -122,7 +122,7 @@ class Target:
         if not owned(order.slots, source.slots):
             raise CommandError(b"ERR Target node does not agree about current slot ownership")
         if order.name in self._imports:
-            raise CommandError(b"ERR A migration of this name is ongoing")
+            raise CommandError(b"ERR A migration with this name is already in progress")
         self._make_room(order.slots)
         job = self._add(order.name, order.slots, State.WAIT_ACK, source)
         self._imports[job.name] = Import(job, self.new_staging(order.slots), session, self)
@@ -171,8 +171,8 @@ class Target:
         if count_in_slots(filled, slots):
             stranded = next(slot for slot in slots if count_in_slots(filled, (slot,)))
             raise CommandError(
-                b"ERR The target has keys of slot %d already, which the source may lack."
-                b" 'ctl cluster fix' puts them together" % stranded
+                b"ERR The target already has keys of slot %d, which the source may lack."
+                b" Run 'ctl cluster fix' to merge them" % stranded
             )
         if self._slot_cleanup.pending(slots) > FINISH_AT_ONCE_KEYS:
             raise CommandError(

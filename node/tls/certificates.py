@@ -35,7 +35,7 @@ def read_certificate(path: str) -> Certificate:
     try:
         return _read(ssl.PEM_cert_to_DER_cert(found[0]))
     except IndexError:
-        raise ValueError(f"{path} has a certificate that is cut off") from None
+        raise ValueError(f"{path} has a truncated certificate") from None
 
 
 def _read(data: bytes) -> Certificate:

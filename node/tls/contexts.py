@@ -134,7 +134,9 @@ class Tls:
         try:
             self.configure()
         except TlsError as wrong:
-            self._log.warning(f"TLS materials changed, and the old ones are kept: {wrong}")
+            self._log.warning(
+                f"TLS materials changed but could not be loaded, so the old ones are kept: {wrong}"
+            )
         else:
             self._log.notice("TLS materials reloaded successfully")
 

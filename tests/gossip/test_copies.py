@@ -63,7 +63,9 @@ def test_both_sides_tell_of_a_copy(cluster: InstantCluster) -> None:
     twin = copy(cluster, original)
     cluster.run(2 * TIMEOUT_MS)
     assert twin.core.copies.original == f"127.0.0.1:{original.me.port}"
-    assert twin.logged(f"This node is a copy of the one at 127.0.0.1:{original.me.port}, which is alive.")
+    assert twin.logged(
+        f"This node is a copy of the one at 127.0.0.1:{original.me.port}, which is still running."
+    )
     seen = other.core.copies.seen(cluster.now_ms)
     assert [(each.node, each.port) for each in seen] == [(original.id, twin.me.port)]
     assert other.logged(

@@ -29,7 +29,7 @@ def test_it_does_not_serve_before_its_replica_has_spoken(cluster: InstantCluster
     assert (again.core.ok, again.core.down) == (False, Down.EMPTY)
     again.host.in_step = 1
     assert cluster.until(lambda: again.core.ok, 1_000) <= 110
-    assert again.logged("No replica holds more than this master")
+    assert again.logged("No replica has more data than this master")
 
 
 def test_every_replica_has_to_speak(cluster: InstantCluster) -> None:
@@ -64,7 +64,7 @@ def test_the_wait_is_bounded(cluster: InstantCluster) -> None:
         again = come_back_empty(here, a)
         until_it_waits(here, again)
         assert limit_ms - 20 <= here.until(lambda again=again: again.core.ok, limit_ms * 2) <= limit_ms + 20
-        assert again.logged("No replica has taken over or asked for our data")
+        assert again.logged("No replica has taken over or asked to sync")
 
 
 def test_nobody_waits_for_a_replica_that_has_failed(cluster: InstantCluster) -> None:

@@ -81,7 +81,7 @@ def test_no_vote_while_the_primary_answers(cluster: InstantCluster, quiet: list[
     cluster.say(c, b, Fail(c.header(), a.id))
     assert b.sees(a).failed
     assert not ask(cluster, replica_of_a, b, 10)
-    assert b.logged("has to wait: its master answers")
+    assert b.logged("postponed: its master responds")
     cluster.kill(a)
     assert [ack.header.current_epoch for ack in b.sent(AuthAck)] == [10]
 
@@ -346,7 +346,7 @@ def test_who_knows_that_writes_are_missing_does_not_stand(
     cluster.run(20_000)
     assert replica.sees(a).failed
     assert replica.sent(AuthRequest) == []
-    assert replica.logged("Currently unable to failover: Writes are missing here that could not be applied.")
+    assert replica.logged("Currently unable to failover: This replica could not apply some writes.")
     cluster.order(replica, replica.core.failover, mode)
     cluster.until(lambda: replica.me.is_primary, 3_000)
 

@@ -46,4 +46,4 @@ def test_who_does_not_know_a_sibling_is_not_elected(cluster: InstantCluster, nod
     cluster.kill(newcomer)
     cluster.run(5 * TIMEOUT_MS)
     assert mine.me.is_replica
-    assert any(voter.logged("it knows 1 of the 2 replicas of its master") for voter in (second, third))
+    assert any(voter.logged("it knows only 1 of the 2 replicas of its master") for voter in (second, third))

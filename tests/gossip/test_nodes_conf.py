@@ -320,13 +320,13 @@ BAD_FILES = {
         2,
         "'x' is not a slot",
     ),
-    "half of a backup's time": (conf(MYSELF, f"{VARS} shoal-backup 17"), 2, "time of a backup ''"),
+    "half of a backup's time": (conf(MYSELF, f"{VARS} shoal-backup 17"), 2, "backup time ''"),
     "variable no number": (conf(MYSELF, "vars currentEpoch x lastVoteEpoch 1"), 2, "currentEpoch 'x'"),
-    "cut in a line": (conf(MYSELF, PRIMARY)[:100], 2, "1 fields where at least 8"),
-    "too few fields": (conf(MYSELF, f"{B} 127.0.0.1:1@2 master - 0 0 1", VARS), 2, "7 fields"),
+    "cut in a line": (conf(MYSELF, PRIMARY)[:100], 2, "at least 8 fields, found 1"),
+    "too few fields": (conf(MYSELF, f"{B} 127.0.0.1:1@2 master - 0 0 1", VARS), 2, "fields, found 7"),
     "not UTF-8": (conf(MYSELF, PRIMARY).replace(b"7001", b"70\xff1"), 2, r"port '70\\\\xff1'"),
-    "change of no slot": (conf(MYSELF, VARS, "vars shoal-slot 16384:::"), 3, "not a change of a slot"),
-    "change cut in two": (conf(MYSELF, VARS, "vars shoal-slot 5", "vars shoal-slot 5:::"), 3, "not a change"),
+    "change of no slot": (conf(MYSELF, VARS, "vars shoal-slot 16384:::"), 3, "not a valid slot change"),
+    "change cut in two": (conf(MYSELF, VARS, "vars shoal-slot 5", "vars shoal-slot 5:::"), 3, "not a valid"),
     "change to nobody": (conf(MYSELF, VARS, "vars shoal-slot 5:x::"), 3, "not a node id"),
     "id": (conf(MYSELF.replace("a" * 40, "a" * 39), VARS), 1, "not a node id"),
     "no port": (conf(MYSELF.replace("127.0.0.1:7000@17000", "127.0.0.1"), VARS), 1, "no port"),
@@ -342,16 +342,24 @@ BAD_FILES = {
     "slot out of range": (conf(MYSELF.replace("0-99", "0-16384"), VARS), 1, "slot range 0-16384"),
     "range reversed": (conf(MYSELF.replace("0-99", "99-0"), VARS), 1, "slot range 99-0"),
     "slot no number": (conf(MYSELF.replace("0-99", "0-"), VARS), 1, "'0-' is not a slot"),
-    "slot twice": (conf(MYSELF.replace("0-99", "0-99 5"), VARS), 1, "stands there twice"),
+    "slot twice": (conf(MYSELF.replace("0-99", "0-99 5"), VARS), 1, "is listed twice"),
     "open slot cut": (conf(MYSELF + f" [5->-{B}", VARS), 1, "not an open slot"),
     "open slot out of range": (conf(MYSELF + f" [16384->-{B}]", VARS), 1, "not an open slot"),
     "open slot to nobody": (conf(MYSELF + " [5->-x]", VARS), 1, "not a node id"),
-    "open slot to a stranger": (conf(MYSELF + f" [5->-{B}]", VARS), 1, "which has no line"),
-    "slot of two nodes": (conf(MYSELF, PRIMARY.replace("100-", "99-"), VARS), 2, "slots 99 belong"),
-    "node twice": (conf(MYSELF, PRIMARY, PRIMARY, VARS), 3, "is in line 2 too"),
+    "open slot to a stranger": (conf(MYSELF + f" [5->-{B}]", VARS), 1, "refers to unknown node"),
+    "slot of two nodes": (
+        conf(MYSELF, PRIMARY.replace("100-", "99-"), VARS),
+        2,
+        "slots 99 are already owned",
+    ),
+    "node twice": (conf(MYSELF, PRIMARY, PRIMARY, VARS), 3, "is also on line 2"),
     "no myself": (conf(PRIMARY, VARS), 0, "no line is flagged myself"),
     "two of myself": (conf(MYSELF, PRIMARY.replace("master", "myself,master"), VARS), 2, "line 1"),
-    "replica of a stranger": (conf(PRIMARY, REPLICA.replace("slave", "myself,slave"), VARS), 2, "no line"),
+    "replica of a stranger": (
+        conf(PRIMARY, REPLICA.replace("slave", "myself,slave"), VARS),
+        2,
+        "unknown node",
+    ),
     "replica with slots": (conf(MYSELF, REPLICA + " 500", VARS), 2, "cannot own slots 500"),
     "replica of itself": (conf(MYSELF, REPLICA.replace(A, C), VARS), 2, "its own replica"),
     "primary that replicates": (conf(MYSELF, REPLICA.replace("slave", "master"), VARS), 2, "not flagged"),
@@ -365,7 +373,7 @@ def test_a_bad_file_is_refused_with_line_and_problem(data: bytes, line: int, pro
     assert caught.value.line == line
 
 
-@pytest.mark.parametrize(("owner", "problem"), [(B, "has no line"), (C, "is a replica")])
+@pytest.mark.parametrize(("owner", "problem"), [(B, "unknown node"), (C, "is a replica")])
 def test_a_change_that_cannot_have_been_is_refused(owner: str, problem: str) -> None:
     with pytest.raises(NodesConfError, match=problem):
         load(conf(MYSELF, REPLICA, VARS, f"vars shoal-slot 5:{owner}::"), NOW_MS, Random(1))

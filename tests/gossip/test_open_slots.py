@@ -276,7 +276,7 @@ def test_who_was_cut_off_has_the_slot_back_when_it_was_not_replaced(cluster: Ins
     b.host.keys = {SLOT: 5}
     b.core.woke_up(cluster.now_ms + 10 * SETTINGS.node_timeout_ms)
     claim(cluster, a, b, claimed, 9)
-    assert b.logged("Leaving slots 0, which were moved here, to their last owner")
+    assert b.logged("Slots 0 were moved here, but stay with their previous owner")
     cluster.until(lambda: SLOT in b.me.slots, 20_000)
     assert not b.effects(SlotsLost)
 

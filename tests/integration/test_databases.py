@@ -255,7 +255,7 @@ def test_a_file_with_more_databases_than_there_are_is_refused(shoal_node: Any, s
     clustered = ("--cluster-enabled", "yes", "--cluster-databases")
     few = start_node(*clustered, "3", "--dir", str(alone.directory))
     assert few.exit_status() == 1
-    assert "keys of database 3, and there are 3 here" in few.logged()
+    assert "database 3 is out of range (this node has 3)" in few.logged()
     enough = shoal_node(*clustered, "4", "--dir", str(alone.directory))
     with client(enough.port, 3) as node:
         assert node.dbsize() == 1

@@ -144,7 +144,7 @@ def test_in_a_cluster_its_replica_takes_its_place(starter, tmp_path: Path) -> No
 def test_a_replica_that_has_nothing_either_lets_it_serve(starter, tmp_path: Path) -> None:
     shards = Shards(starter, tmp_path)
     again = shards.restart_first()
-    again.wait_for_log("No replica holds more than this master")
+    again.wait_for_log("No replica has more data than this master")
     back = client_of(again.port)
     wait_until(lambda: back.cluster("INFO")["cluster_state"] == "ok")
     back.set("{06S}7", "new")

@@ -508,7 +508,7 @@ def test_a_target_killed_with_the_grant_in_its_hands(make_cluster: Callable[...,
     assert source.job()["state"] == "failover-granted"
     assert source.redis.set(key, "later")  # waits until it is decided
     assert source.job()["state"] == "failed"
-    assert "failed before anybody heard" in source.job()["message"]
+    assert "failed before any node saw" in source.job()["message"]
     cluster.restart(target)
     wait_until(cluster.is_healthy, "the target is back")
     wait_until(lambda: other.redis.execute_command("CLUSTER SLOTS")[0][2][1] == source.port, "agreed")

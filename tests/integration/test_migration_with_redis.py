@@ -219,7 +219,7 @@ def test_a_target_that_stands_still_during_the_snapshot_is_given_up(pair: Pair) 
     fetch(pair)
     wait_until(lambda: source.client.info()["slot_migration_fork_in_progress"], "a child writes")
     with standing_still(target.server.process.pid):
-        wait_until(lambda: "did not read in time" in source.task()["last_error"], "the source tells of it")
+        wait_until(lambda: "Timed out writing" in source.task()["last_error"], "the source tells of it")
         wait_until(lambda: not source.client.info()["slot_migration_fork_in_progress"], "the child is gone")
     assert source.keys() == 3000
 

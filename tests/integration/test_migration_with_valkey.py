@@ -90,7 +90,7 @@ def test_a_command_that_is_not_understood_here_leaves_the_slot_where_it_is(pair:
         return state(valkey) == "failed"
 
     wait_until(has_failed, "the migration has failed")
-    assert "command of the source: unknown command or wrong number of arguments: MSETNEWER" in str(
+    assert "command from the source: unknown command or wrong number of arguments: MSETNEWER" in str(
         order(shoal, "GETSLOTMIGRATIONS")
     )
     assert (valkey.dbsize(), shoal.dbsize()) == (40_001, 0)

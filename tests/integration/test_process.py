@@ -236,7 +236,7 @@ class TestEnd:
         assert written > 100
         assert node.exit_status() == 1
         log = node.logged()
-        assert "Out of memory: the system gives no more" in log
+        assert "Out of memory: the system refused an allocation" in log
         assert "Traceback" not in log
         again = start_node("--dir", str(node.directory)).connect_when_up()
         wait_until(lambda: b"\nloading:0" in again.call("INFO", "persistence"), "the file is loaded")

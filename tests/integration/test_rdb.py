@@ -251,7 +251,7 @@ def test_keys_beyond_the_configured_databases(shoal, start_node, data: Path) -> 
     end(client)
     node = start_node("--dir", str(data), "--databases", "4")
     assert node.exit_status() == 1
-    assert "keys of database 9, and there are 4 here" in node.logged()
+    assert "database 9 is out of range (this node has 4)" in node.logged()
 
 
 @pytest.mark.parametrize("options", [(), ("NOSAVE",), ("NOSAVE", "NOFLUSH", "MERGE")])

@@ -87,7 +87,9 @@ def test_a_signal_ends_a_script_that_has_not_written(shoal_node: Start) -> None:
     client.send(hiredis.pack_command(("EVAL", "while true do end", "0")))
     node.wait_for_log("Slow script detected")
     node.process.send_signal(signal.SIGTERM)
-    assert "The script ended, having written nothing, since the server was told to end" in str(client.reply())
+    assert "stopped before it wrote anything, because the server was asked to shut down" in str(
+        client.reply()
+    )
     assert node.exit_status() == 0
     assert "Shoal is now ready to exit" in node.logged()
 

@@ -25,6 +25,7 @@ from node.aof import manifest as manifests
 from node.aof.manifest import AofFile, Manifest, ManifestError
 from node.aof.scan import Annotation, AofFormatError, Batch, Scanner
 from node.base.integers import parse_integer
+from node.base.plurals import plural
 from node.persistence.aof import salvage
 from node.rdb.errors import RdbError
 from node.rdb.file import HEADER_BYTES, ForeignKey, Item, Key, RdbReader, is_rdb
@@ -32,8 +33,8 @@ from node.rdb.file import HEADER_BYTES, ForeignKey, Item, Key, RdbReader, is_rdb
 USAGE = """\
 Usage: shoal-node check-aof [--fix | --salvage] [--truncate-to-timestamp SECONDS] MANIFEST|FILE
 
-  --fix      cut off the torn tail that a crash left
-  --salvage  cut where the first damage begins, wherever that is; what is lost is told first, and kept
+  --fix      cut off the incomplete tail left by a crash
+  --salvage  cut at the first damage, wherever it is; lists what would be lost first, and keeps a copy
 """
 BLOCK_BYTES = 1 << 20
 
@@ -144,7 +145,7 @@ class _Commands:
             if word == b"MULTI":
                 offset = batch.offset_of(index)
                 if self._multi_at is not None:
-                    raise AofFormatError(offset, "a MULTI inside of a transaction")
+                    raise AofFormatError(offset, "a MULTI inside a transaction")
                 self._multi_at = offset
                 self._found.whole_bytes = offset
             elif word == b"EXEC":
@@ -173,10 +174,10 @@ class _Commands:
             return
         found.cuttable = True
         if self._multi_at is not None:
-            found.problem = f"the transaction that begins at offset {self._multi_at} has no end"
+            found.problem = f"the transaction at offset {self._multi_at} has no EXEC"
         elif scanner.rest:
             self.broken_at = scanner.offset
-            found.problem = f"the command that begins at offset {scanner.offset} is not whole"
+            found.problem = f"the command at offset {scanner.offset} is incomplete"
 
 
 # The tool
@@ -246,7 +247,7 @@ def _alone(directory: str) -> Iterator[None]:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield
     except BlockingIOError:
-        raise OSError(errno.EBUSY, "a node is running on this directory: end it first") from None
+        raise OSError(errno.EBUSY, "a node is running on this directory: stop it first") from None
     finally:
         os.close(descriptor)
 
@@ -264,7 +265,7 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
     manifest = manifests.read(order.path)
     assert manifest is not None, "it has just been looked into"
     directory = os.path.dirname(order.path)
-    say(f"The manifest {order.path} is well-formed and names {len(manifest.files)} files:")
+    say(f"The manifest {order.path} is well-formed and lists {plural(len(manifest.files), 'file')}:")
     good = True
     files = manifest.files
     for number, file in enumerate(files, 1):
@@ -279,7 +280,7 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
             good = False
     named = {file.name for file in manifest.all_files}
     for name in sorted(set(os.listdir(directory or ".")) - named - {os.path.basename(order.path)}):
-        say(f"{name} is not named by the manifest and plays no part.")
+        say(f"{name} is not listed in the manifest and is ignored.")
     say("All files are good." if good else "The AOF is not valid.")
     return int(not good)
 
@@ -287,14 +288,13 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
 def _check_file(order: Order, path: str, say: Say, ask: Ask, place: Place | None = None) -> bool:
     """Returns whether the file is valid afterwards. Raises OSError, ManifestError."""
     found = examine(path, order.until_s)
-    what = f"RDB with {found.keys} keys, " if found.has_rdb else ""
-    say(
-        f"{path}: {found.size_bytes} bytes: {what}{found.commands} commands; whole up to {found.whole_bytes}."
-    )
+    what = f"RDB with {plural(found.keys, 'key')}, " if found.has_rdb else ""
+    what += plural(found.commands, "command")
+    say(f"{path}: {found.size_bytes} bytes: {what}; valid up to offset {found.whole_bytes}.")
     if found.first_stamp_s is not None and found.last_stamp_s is not None:
-        say(f"  Its times go from {_time(found.first_stamp_s)} to {_time(found.last_stamp_s)}.")
+        say(f"  Timestamps range from {_time(found.first_stamp_s)} to {_time(found.last_stamp_s)}.")
     for kind, count in found.foreign.items():
-        say(f"  {count} more keys hold values of {kind}: rdb-skip-module-values decides.")
+        say(f"  {plural(count, 'more key')} of {kind}: the file loads only with rdb-skip-module-values yes.")
     if found.problem:
         say(f"  PROBLEM: {found.problem}.")
         if order.salvage:
@@ -318,13 +318,14 @@ def _offer_salvage(found: Finding, place: Place | None, say: Say, ask: Ask) -> b
         say("  Nothing can be salvaged: the damage is in the RDB part. Restore the file from a copy.")
         return False
     lost = salvage.count_commands(found.path, at)
-    say(f"  Cut at offset {at}, the AOF loses {found.size_bytes - at} bytes of this file: {_commands(lost)};")
+    size = plural(found.size_bytes - at, "byte")
+    say(f"  Cutting at offset {at} drops {size} of this file: {_commands(lost)};")
     followers = place.followers if place is not None else ()
     for file in followers:
         path = os.path.join(os.path.dirname(found.path), file.name)
         lost = salvage.count_commands(path, 0)
         say(f"  all of {file.name}, {os.path.getsize(path)} bytes: {_commands(lost)};")
-    say("  the files are kept as they are, under other names.")
+    say("  the original files are kept under other names.")
     if not ask("Continue? [y/N]: "):
         say("  Nothing has been changed.")
         return False
@@ -339,7 +340,7 @@ def _offer_salvage(found: Finding, place: Place | None, say: Say, ask: Ask) -> b
 def _commands(lost: Counter[str]) -> str:
     """Formats the number of commands and their most frequent names."""
     names = ", ".join(f"{count} {name}" for name, count in lost.most_common(_NAMES_SHOWN))
-    return f"{lost.total()} whole commands" + (f" ({names})" if names else "")
+    return plural(lost.total(), "complete command") + (f" ({names})" if names else "")
 
 
 def _offer_cut(order: Order, found: Finding, at: int, say: Say, ask: Ask, *, is_last: bool) -> bool:
@@ -348,16 +349,16 @@ def _offer_cut(order: Order, found: Finding, at: int, say: Say, ask: Ask, *, is_
     wanted = order.fix if found.problem else True
     if found.problem and not found.cuttable:
         why = "the damage is in the RDB part" if found.has_rdb and not at else "commands follow the damage"
-        say(f"  Nothing is cut, because {why}. Restore the file from a copy, or see what --salvage saves.")
+        say(f"  Nothing is cut, because {why}. Restore the file from a copy, or try --salvage.")
         return False
     if not is_last:
-        say("  Nothing is cut: it is not the last file, and what follows needs all of it.")
+        say("  Nothing is cut: this is not the last file, and the later files depend on all of it.")
         return False
     if not wanted:
-        say(f"  The last {size_bytes} bytes can be cut off: use --fix.")
+        say(f"  The last {plural(size_bytes, 'byte')} can be cut off: use --fix.")
         return False
     kept = salvage.tail_name(found.path, at)
-    say(f"  From offset {at} on {size_bytes} bytes would be cut off, and kept in {kept}.")
+    say(f"  {plural(size_bytes, 'byte')} from offset {at} would be cut off and kept in {kept}.")
     if not ask("Continue? [y/N]: "):
         say("  Nothing has been changed.")
         return False

@@ -54,7 +54,7 @@ BLOCK_BYTES = 256 * 1024
 SLICE_S = 0.005
 _LOOK_EVERY = 64
 _COMPLAINTS_MAX = 10
-_WAY_OUT = "Start the server that wrote the file, or a newer one."
+_WAY_OUT = "Load the file with the server that wrote it, or a newer one."
 
 
 class Dispatch(Protocol):
@@ -132,8 +132,8 @@ class Replay:
                 if path != paths[-1]:
                     raise AofError(
                         f"{path} ends in the middle of a command or transaction, at offset {torn.offset}, "
-                        "and is not the last file: what follows it cannot be loaded. "
-                        "'shoal-node check-aof' tells more."
+                        "and is not the last file, so the later files cannot be loaded. "
+                        "Run 'shoal-node check-aof' for details."
                     )
                 self._cut(path, torn, cut_torn_tail)
         finally:
@@ -143,8 +143,8 @@ class Replay:
         size, torn_at = os.path.getsize(path), torn.offset
         if not allowed:
             raise AofError(
-                f"Unexpected end of file reading the append only file {path}: what begins at offset "
-                f"{torn_at} is not whole. Make a backup of your AOF files, then use check-aof --fix, or set "
+                f"Unexpected end of file reading the append only file {path}: the data from offset "
+                f"{torn_at} is incomplete. Make a backup of your AOF files, then use check-aof --fix, or set "
                 "aof-load-truncated to yes and start again."
             )
         self._log.warning(f"!!! Warning: short read while loading the AOF file {path}!!!")
@@ -153,7 +153,7 @@ class Replay:
             if next(commands_behind(path, torn.read_until), None) is not None:
                 kept = tail_name(path, torn_at)
                 copy_tail(path, torn_at, kept)
-                self._log.warning(f"There are commands in what is cut off: it is kept in {kept}")
+                self._log.warning(f"The truncated part contains commands, so it is kept in {kept}")
             os.truncate(path, torn_at)
         except OSError as failed:
             raise AofError(f"Error truncating the AOF file {path}: {failed.strerror}") from failed
@@ -234,14 +234,14 @@ class Replay:
             raise AofError(
                 f"Unknown command '{name}' reading the append only file {path} at offset {offset}. {_WAY_OUT}"
             )
-        place = f"The command '{name}' at offset {offset} of the append only file {path} fails: {reason}"
+        place = f"The command '{name}' at offset {offset} of the append only file {path} failed: {reason}"
         if is_foreign(command, text):
             raise AofError(f"{place}. {_WAY_OUT}")
         if must_end:
             raise AofError(f"{place}. propagation-error-behavior is panic.")
-        self._log.warning(f"== CRITICAL == {place}. It is passed over.")
+        self._log.warning(f"== CRITICAL == {place}. It is skipped.")
         if self._complaints == _COMPLAINTS_MAX:
-            self._log.warning("More such commands are not logged.")
+            self._log.warning("Further failed commands will not be logged.")
 
     def new_rdb_loader(self) -> RdbLoader:
         """A loader for a file's RDB part. It loads expired keys too, because later commands may need them."""
@@ -361,8 +361,8 @@ class _FileReading:
         if self._damage is not None and not ends_in_zeros(self._path, scanner.offset):
             raise AofError(
                 f"Bad file format reading the append only file {self._path}: {self._damage} at offset "
-                f"{self._damage.offset}. 'shoal-node check-aof' tells more; with --salvage it "
-                "keeps what stands before the damage."
+                f"{self._damage.offset}. Run 'shoal-node check-aof' for details; with --salvage it "
+                "keeps everything before the damage."
             )
         if self._held is not None and self._held_from is not None:
             batch, index = self._held_from

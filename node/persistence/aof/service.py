@@ -118,9 +118,9 @@ class Aof:
     def write_all(self) -> None:
         """Writes out all that was fed. Raises AofError if there are no files yet, or the write fails."""
         if self.state is not State.ON:
-            raise AofError("There is no append-only file, or not all of its first base yet")
+            raise AofError("There is no append-only file, or its first base file is not complete yet")
         if self._deps.in_unit():
-            raise AofError("What a transaction or a migration has begun is in no file yet")
+            raise AofError("A transaction or a migration is in progress, and its changes are in no file yet")
         if refusal := self.writer.write_out():
             raise AofError(f"Error writing to the AOF file: {refusal}")
 
@@ -188,7 +188,7 @@ class Aof:
         first = self.state is State.STARTING
         if self.state is State.ON:
             if refusal := self.writer.write_out():
-                raise AofError(f"what changed could not be written before: {refusal}")
+                raise AofError(f"pending changes could not be written first: {refusal}")
             self.writer.go_on_in(self.directory.new_increment("background rewrite"))
         elif first:
             self.writer.attach(self.directory.temporary_increment())

@@ -61,7 +61,9 @@ def test_who_refuses_is_down_and_the_log_says_why(watch, reply):
     watch.events()
     watch.replies[PRIMARY] = reply
     watch.advance(5_000)
-    assert [effect.text for effect in watch.told(Log)] == [f"10.0.0.1:6379 does not serve us: {reply}"]
+    assert [effect.text for effect in watch.told(Log)] == [
+        f"10.0.0.1:6379 replies to PING with an error: {reply}"
+    ]
     assert len(watch.told(KillScript)) == reply.startswith("BUSY")
     assert watch.events() == ["+sdown"]
 

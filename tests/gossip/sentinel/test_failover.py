@@ -234,7 +234,7 @@ class TestNews:
         for _ in range(3):
             watch.hear(watch.others[0], 0, master=Address("10.9.9.9", 6379))
         (told,) = watch.told(Log)
-        assert "has 'main' at 10.9.9.9:6379, here it is at 10.0.0.1:6379" in told.text
+        assert "has 'main' at 10.9.9.9:6379, but this one has it at 10.0.0.1:6379" in told.text
         assert watch.master.address == PRIMARY
 
     def test_a_name_that_has_another_address_is_the_same_replica(self, watch):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import subprocess
 import sys
 from collections.abc import Callable
@@ -56,7 +57,7 @@ def test_writes_to_a_database_that_is_not_here_go_to_no_other(lab: Any, start_pr
     wait_until(lambda: trouble(replica), "it stops")
     assert trouble(replica) == "SELECT: ERR DB index is out of range"
     wait_until(
-        lambda: "keys of database 20" in str(replica.info("replication").get("master_link_error")),
+        lambda: "database 20 is out of range" in str(replica.info("replication").get("master_link_error")),
         "it says why it cannot copy the data",
     )
     assert replica.info("replication")["master_link_status"] == "down"
@@ -94,7 +95,7 @@ def test_what_an_unknown_command_wrote_comes_with_a_copy(lab: Any, start_primary
             not_yet=redis.BusyLoadingError,
         )
     assert trouble(replica) == ""
-    assert "cannot be followed: MSETNEWER: ERR unknown command 'MSETNEWER'" in replica.logged()
+    assert re.search(r"stream of MASTER \S+: MSETNEWER: ERR unknown command 'MSETNEWER'", replica.logged())
     assert replica.info("stats")["unexpected_error_replies"] > 0
 
 
@@ -145,7 +146,7 @@ def test_data_that_differ_are_copied_anew(lab: Any, start_primary: Any) -> None:
         "the primary's data are there",
         not_yet=redis.BusyLoadingError,
     )
-    assert "cannot be followed: RPUSH: WRONGTYPE" in replica.logged()
+    assert re.search(r"Cannot apply the replication stream of MASTER \S+: RPUSH: WRONGTYPE", replica.logged())
 
 
 def test_it_ends_where_propagation_errors_panic(lab: Any, start_primary: Any) -> None:
@@ -154,7 +155,7 @@ def test_it_ends_where_propagation_errors_panic(lab: Any, start_primary: Any) ->
     follow(replica, primary)
     primary.execute_command("MSETNEWER", "b", "2")
     assert replica.process.wait(lab.deadline_s) == 1
-    assert "could not apply the command 'MSETNEWER' of its primary" in replica.logged()
+    assert "could not apply the command 'MSETNEWER' from its primary" in replica.logged()
 
 
 def test_an_append_only_file_with_an_unknown_command_is_left_alone(
@@ -205,7 +206,7 @@ def test_a_replica_that_lacks_writes_takes_over_by_order_only(lab: Any, start_pr
 
     with contextlib.suppress(redis.ConnectionError):
         first.execute_command("SHUTDOWN", "NOSAVE", "NOW", "FORCE")
-    reason = "Currently unable to failover: Writes are missing here that could not be applied."
+    reason = "Currently unable to failover: This replica could not apply some writes."
     wait_until(lambda: reason in replica.logged(), "it says why it does not take over")
     assert replica.call("ROLE")[0] == b"slave"
     replica.call("CLUSTER", "FAILOVER", "TAKEOVER")

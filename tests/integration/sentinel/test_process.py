@@ -89,7 +89,7 @@ class TestBadFile:
             ("sentinel monitor mymaster 127.0.0.1 0 1", "Invalid port number"),
             (
                 "sentinel monitor a,b 127.0.0.1 9 1",
-                "A master's name has no commas, spaces or control characters.",
+                "A master's name must not contain commas, spaces or control characters.",
             ),
             ("sentinel down-after-milliseconds nobody 1", "No such master with specified name."),
             (f"{PRIMARY}\nsentinel down-after-milliseconds mymaster 0", "negative or zero time parameter."),

@@ -44,7 +44,7 @@ class TestManners:
         sentinel = site.sentinel("shoal", f"sentinel auth-pass {NAME} wrong")
         site.until(lambda: master_of(sentinel)["is_disconnected"], "its link counts as none")
         site.until(lambda: "refuses AUTH: WRONGPASS" in sentinel.logged(), "the refusal is told")
-        site.until(lambda: "does not serve us: NOAUTH" in sentinel.logged(), "and what comes of it")
+        site.until(lambda: "PING with an error: NOAUTH" in sentinel.logged(), "and what comes of it")
         assert sentinel.client.sentinel_set(NAME, "auth-pass", "secret")
         site.until(lambda: master_of(sentinel)["runid"], "it is let in")
         assert not master_of(sentinel)["is_disconnected"]

@@ -41,7 +41,7 @@ def test_what_is_no_text_is_named_by_its_line(data: bytes) -> None:
 
 
 def test_characters_that_look_like_others_are_named() -> None:
-    assert "U+00A0 looks like a blank" in lookalike("port\u00a07000".encode())
+    assert "U+00A0 looks like a space" in lookalike("port\u00a07000".encode())
     assert "“ is a typographic quote" in lookalike("requirepass “secret”".encode())
     assert lookalike("requirepass it’s".encode()) == ""
     assert lookalike(b"requirepass secret") == ""

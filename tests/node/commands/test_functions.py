@@ -193,12 +193,12 @@ def test_libraries_of_a_data_set_that_used_more_go_on_working(
     assert "nonexistent global variable 'math'" in client.error("FUNCTION", "LOAD", text)
     node.scripting.take([text])
     assert client.call("FCALL", "f", 0) == 2
-    assert "The library old uses 'math' while it is loaded" in capfd.readouterr().out
+    assert "The library old uses 'math' at load time" in capfd.readouterr().out
     payload = client.call("FUNCTION", "DUMP")
     client.call("FUNCTION", "FLUSH")
     client.call("FUNCTION", "RESTORE", payload)
     assert client.call("FCALL", "f", 0) == 2
-    assert "The library old uses 'math' while it is loaded" in capfd.readouterr().out
+    assert "The library old uses 'math' at load time" in capfd.readouterr().out
     broken = b"#!lua name=old\nlocal m = nonesuch"
     node.scripting.take([broken])
-    assert "A library of functions was not loaded" in capfd.readouterr().out
+    assert "A function library was not loaded" in capfd.readouterr().out

@@ -280,7 +280,9 @@ def test_shutdown_ends_a_script_that_wrote_and_nobody_is_told(
     told: list[list[bytes]] = []
     node.after.sinks.append(lambda _index, argv: told.append(argv))
     meddler = Meddler(node, [(new_client(), ("SHUTDOWN",)), (new_client(), ("SHUTDOWN", "NOSAVE"))])
-    assert client.error("EVAL", "redis.call('SET', 'a', 1) " + LOOP, 0).startswith("ERR The script ended")
+    assert client.error("EVAL", "redis.call('SET', 'a', 1) " + LOOP, 0).startswith(
+        "ERR The script was stopped"
+    )
     assert told == []
     assert node.lifecycle.is_ending
     assert meddler.replies[0] == BUSY
@@ -410,7 +412,7 @@ def test_a_pause_and_what_is_queued(client: Any, new_client: Callable[[], Any]) 
 def test_a_signal_ends_a_slow_script_that_has_not_written(node: Any, client: Any) -> None:
     Meddler(node, [])
     node.lifecycle.is_signalled = True
-    assert client.error("EVAL", LOOP, 0).startswith("ERR The script ended, having written nothing")
+    assert client.error("EVAL", LOOP, 0).startswith("ERR The script was stopped before it wrote anything")
     script = "redis.call('SET', 'a', 1) for i = 1, 3e6 do end return 'done'"
     assert client.call("EVAL", script, 0) == b"done"
 

@@ -242,9 +242,7 @@ def outcome(image: bytes, *, compiled: bool) -> object:
     except RdbError as wrong:
         text = str(wrong)
         # Keys are stored in batches, and such an error comes with the batch.
-        return (
-            text.rpartition(" at byte")[0] if text.startswith(("keys of database", "a key twice")) else text
-        )
+        return text.rpartition(" at byte")[0] if text.startswith(("database ", "duplicate key in")) else text
 
 
 @contextmanager

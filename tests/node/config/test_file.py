@@ -294,7 +294,7 @@ def test_rules_of_users_may_begin_with_a_hash() -> None:
     [
         (b"masterauth my # pass", "put the comment on its own line, or quote the value"),
         ("maxmemory “1mb”".encode(), "“ is a typographic quote"),
-        ("timeout\u00a09".encode(), "U+00A0 looks like a blank"),
+        ("timeout\u00a09".encode(), "U+00A0 looks like a space"),
     ],
 )
 def test_what_may_mean_two_things_is_refused_with_its_line(text: bytes, reason: str) -> None:

@@ -144,20 +144,20 @@ def test_rules_for_renamed_commands_survive_a_module(tmp_path: Path, write: Call
         ("VERSION = '1'\n" + HEAD + spec("b'A'"), "VERSION must be"),
         ("SETTINGS = {'a': 1}\n" + HEAD + spec("b'A'"), "SETTINGS must be"),
         ("on_load = 1\n" + HEAD + spec("b'A'"), "on_load is not a function"),
-        (HEAD + spec("b'GET'"), "GET: there is such a command already"),
+        (HEAD + spec("b'GET'"), "GET: a command of this name already exists"),
         (HEAD + spec("b'A'") + spec("b'A'"), "A: it is declared twice"),
         (HEAD + spec("b'CLIENT|NEW'", arity="3"), "no container CLIENT is declared above it"),
         (HEAD + spec("'A'"), "'A': the name of a command must be bytes"),
         (HEAD + spec("b'a'"), "must be printable ASCII in upper case"),
         (HEAD + spec("b'A B'"), "must be printable ASCII in upper case"),
-        (HEAD + spec("b'A'", arity="0"), "A: the arity counts the name"),
-        (HEAD + spec("b'A'", arity="'2'"), "A: the arity counts the name"),
-        (HEAD + spec("b'A'", flags="'write'"), "A: flags are those of node.modules.api"),
-        (HEAD + spec("b'A'", flags="WRITE | READONLY"), "A: a command either writes or only reads"),
+        (HEAD + spec("b'A'", arity="0"), "A: invalid arity"),
+        (HEAD + spec("b'A'", arity="'2'"), "A: invalid arity"),
+        (HEAD + spec("b'A'", flags="'write'"), "A: flags must come from node.modules.api"),
+        (HEAD + spec("b'A'", flags="WRITE | READONLY"), "A: a command cannot be both WRITE and READONLY"),
         (HEAD + spec("b'A'", categories="['nice']"), "A: there is no category nice"),
-        (HEAD + spec("b'A'", arity="2", keys="[key(2, RO)]"), "A: by its arity a request may have no word 2"),
-        (HEAD + spec("b'A'", keys="[1]"), "A: keys are made by"),
-        (HEAD + spec("b'A'", needs="int"), "A needs int, which there is not"),
+        (HEAD + spec("b'A'", arity="2", keys="[key(2, RO)]"), "A: argument 2 is declared as a key"),
+        (HEAD + spec("b'A'", keys="[1]"), "A: keys must be declared with"),
+        (HEAD + spec("b'A'", needs="int"), "A needs int, which is not available"),
         (HEAD + spec("b'A'").replace("call, argv", "call"), "A: its handler must take 2 arguments"),
         (HEAD + spec("b'A'").replace("def f", "async def f"), "A: its handler must not be async"),
         (HEAD + spec("b'A'") + "def on_load(args): raise ValueError('no')", "on_load raised ValueError: no"),
@@ -188,7 +188,7 @@ def test_one_name_is_loaded_once(
 ) -> None:
     client.call("MODULE", "LOAD", write(ECHO))
     assert client.error("MODULE", "LOAD", write(ECHO, "other.py")) == NOT_LOADED
-    assert "there is a module echoes already" in capfd.readouterr().out
+    assert "a module named echoes is already loaded" in capfd.readouterr().out
     assert client.call("ECHOES.ONE", "x") == b"x"
 
 
@@ -215,11 +215,11 @@ def test_a_changed_file_is_read_again(client: Any, write: Callable[..., str]) ->
     ("body", "why"),
     [
         ("return 1 / 0", "ZeroDivisionError: division by zero (line 5)"),
-        ("return None", "it returned NoneType in place of a reply"),
-        ("return b''", "it returned bytes in place of a reply"),
-        ("return 'OK'", "it returned str in place of a reply"),
+        ("return None", "it returned NoneType instead of a reply"),
+        ("return b''", "it returned bytes instead of a reply"),
+        ("return 'OK'", "it returned str instead of a reply"),
         ("raise AssertionError('x\\ny')", "AssertionError: x y (line 5)"),
-        ("return Block(b'a', None, lambda: OK, lambda: None)", "it must not wait here"),
+        ("return Block(b'a', None, lambda: OK, lambda: None)", "it must not block here"),
     ],
 )
 def test_a_handler_that_fails_ends_its_command_alone(
@@ -303,12 +303,16 @@ def test_its_own_changes_are_told_as_the_command_came(client: Any, write: Callab
     ("body", "flags", "why"),
     [
         ("return commands.call(call, b'SET', b'k', b'v')", "READONLY", "does not declare WRITE"),
-        ("return commands.call(call, b'NO')", "WRITE", "no such command"),
-        ("return commands.call(call, b'GET')", "WRITE", "not with so many words"),
-        ("return commands.call(call, b'GET', 'k')", "WRITE", "words that are not bytes"),
+        ("return commands.call(call, b'NO')", "WRITE", "unknown command"),
+        ("return commands.call(call, b'GET')", "WRITE", "wrong number of arguments"),
+        ("return commands.call(call, b'GET', 'k')", "WRITE", "arguments that are not bytes"),
         ("return commands.call(call, b'SHUTDOWN')", "WRITE", "which no command may call"),
-        ("call.changed(1, b'', b'k')\nreturn commands.call(call, b'GET', b'k')", "WRITE", "changed a key"),
-        ("commands.call(call, b'GET', b'k')\ncall.changed(1, b'', b'k')\nreturn OK", "WRITE", "not told"),
+        ("call.changed(1, b'', b'k')\nreturn commands.call(call, b'GET', b'k')", "WRITE", "changing a key"),
+        (
+            "commands.call(call, b'GET', b'k')\ncall.changed(1, b'', b'k')\nreturn OK",
+            "WRITE",
+            "not replicated",
+        ),
     ],
 )
 def test_commands_that_must_not_be_called(
@@ -450,7 +454,7 @@ def test_a_module_of_the_configuration_that_cannot_be_loaded_ends_the_start(
 ) -> None:
     with pytest.raises(ConfigFileError, match="Can't load module: it raised ZeroDivisionError"):
         loading(b"loadmodule " + write("1/0").encode())
-    with pytest.raises(ConfigFileError, match="No loadmodule line"):
+    with pytest.raises(ConfigFileError, match="no loadmodule line loads"):
         loading(b"other.word hi")
     with pytest.raises(ConfigFileError, match=r"it has no setting some\.word"):
         loading(b"loadmodule " + write(HEAD + spec("b'A'")).encode(), b"some.word hi")

@@ -123,7 +123,7 @@ def test_a_key_twice_is_damage(value: bytes) -> None:
     writer = FileWriter()
     head = writer.begin(created_at_s=0, used_memory_bytes=0)
     data = head + writer.keys([(b"key", value, None, None, None)] * 2) + writer.keys([]) + b"x" * 200
-    with pytest.raises(RdbError, match="twice"):
+    with pytest.raises(RdbError, match="duplicate key"):
         load(RdbLoader(make_databases(), now_ms=None), data)
 
 
@@ -138,7 +138,7 @@ def test_merging_replaces_keys_and_their_expiry(image: bytes) -> None:
 
 
 def test_more_databases_than_there_are_here(image: bytes) -> None:
-    with pytest.raises(RdbError, match="database 2, and there are 2 here"):
+    with pytest.raises(RdbError, match=r"database 2 is out of range \(this node has 2\)"):
         load(RdbLoader(make_databases(2), now_ms=None), image)
 
 
@@ -296,4 +296,4 @@ def test_keys_of_slots_that_were_being_imported_are_not_all_there(value: bytes) 
     databases = make_databases()
     loader = load(RdbLoader(databases, now_ms=None), with_records(record + keys))
     assert contents(databases) == {(0, b"own"): (value, None), (0, b"l"): (b"v", None)}
-    assert loader.left_out == {"slots that were being imported, whose owner has them": 1}
+    assert loader.left_out == {"an unfinished slot import (the slot's owner still has the data)": 1}

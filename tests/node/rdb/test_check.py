@@ -37,7 +37,7 @@ def test_a_good_file(image: bytes, tmp_path: Path) -> None:
     assert status == 0
     assert said[0] == f"[offset 0] Checking RDB file {path}"
     assert said[1] == "[offset 9] AUX FIELD redis-ver = '8.8.0'"
-    library = next(line for line in said if "Library" in line)
+    library = next(line for line in said if "Function library" in line)
     offset = int(library.split("]")[0].removeprefix("[offset "))
     assert image[offset] == 245
     assert library.endswith("23 bytes: #!lua name=lib")
@@ -45,7 +45,7 @@ def test_a_good_file(image: bytes, tmp_path: Path) -> None:
     assert said[-5].endswith("Checksum OK")
     assert said[-4] == f"[offset {len(image)}] RDB looks OK"
     assert said[-3] == "[info] 202 keys read: 1 of type hash, 201 of type string"
-    assert said[-2:] == ["[info] 2 keys with an expiry", "[info] 1 keys whose time is over"]
+    assert said[-2:] == ["[info] 2 keys with an expiry", "[info] 1 key already expired"]
 
 
 @pytest.mark.parametrize("name", ["redis-7.0.15.rdb", "valkey.rdb"])
@@ -79,7 +79,7 @@ def test_what_follows_the_end_is_told(image: bytes, tmp_path: Path) -> None:
     path.write_bytes(image + b"rest")
     status, said = check(path)
     assert status == 0
-    assert "[info] 4 bytes follow the end of the file, and are ignored" in said
+    assert "[info] Ignoring 4 bytes after the end marker" in said
 
 
 def test_a_file_that_is_not_there(tmp_path: Path) -> None:
@@ -94,4 +94,4 @@ def test_values_of_modules_are_counted_by_their_type(tmp_path: Path) -> None:
     status, said = check(path)
     assert status == 1
     assert "[info] 1 keys read: 1 of type string" in said
-    assert any(line.startswith("[info] 2 keys hold values of the module type testrdb__") for line in said)
+    assert any(line.startswith("[info] 2 keys of the module type testrdb__") for line in said)

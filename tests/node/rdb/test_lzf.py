@@ -67,8 +67,8 @@ def test_matches_far_apart_and_beyond_a_segment() -> None:
         (b"\x00a\x20\x01", 4, "before the start"),
         (b"\x20\x00", 3, "before the start"),
         (b"\x02abc", 2, "more than the announced 2 bytes"),
-        (b"\x00a\xe0\xff\x00", 1 << 40, "makes 265 bytes, not the announced"),
-        (b"", 1, "makes 0 bytes"),
+        (b"\x00a\xe0\xff\x00", 1 << 40, "expands to 265 bytes, not the announced"),
+        (b"", 1, "expands to 0 bytes"),
     ],
 )
 def test_damage_is_refused(packed: bytes, length: int, text: str) -> None:

@@ -118,7 +118,7 @@ def test_what_is_cut_says_how_much_is_missing(encoded: str, missing: int) -> Non
         ("c4", "unknown string encoding 4"),
         ("8100ffffffffffffff", "a string of 72057594037927935 bytes"),
         ("c3c001", "expected a length"),
-        ("c30180ffffffff", "1 bytes of LZF cannot make 4294967295"),
+        ("c30180ffffffff", "1 bytes of LZF cannot expand to 4294967295"),
         ("c302052000", "before the start at byte 15"),
     ],
 )

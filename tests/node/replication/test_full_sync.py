@@ -201,7 +201,7 @@ async def test_a_primary_that_speaks_something_else(
     [
         (b"+FULLRESYNC short 5\r\n", "wrong +FULLRESYNC syntax"),
         (b"+FULLRESYNC %b x\r\n" % REPLID, "wrong +FULLRESYNC syntax"),
-        (b"+CONTINUE\r\n", "continue a stream that never began"),
+        (b"+CONTINUE\r\n", "but this replica asked for a full sync"),
         (b"+NONSENSE\r\n", "Unexpected reply to PSYNC from master: +NONSENSE"),
         (b"-ERR unknown command\r\n", "does not support PSYNC"),
         (b"-NOMASTERLINK Can't SYNC\r\n", "should be in the future"),
@@ -254,7 +254,7 @@ async def test_more_databases_than_here(
     snapshot = snapshot_of(*[{b"k": b"v"}] * 17)
     await conversation.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (REPLID, len(snapshot)) + snapshot)
     await primary.accept()
-    assert "keys of database 16, and there are 16 here" in capfd.readouterr().out
+    assert "database 16 is out of range (this node has 16)" in capfd.readouterr().out
     assert stored(node) == {}
 
 

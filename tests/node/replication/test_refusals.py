@@ -73,7 +73,10 @@ async def test_the_stream_ends_before_it(
     told = client.call("INFO", "replication").decode().split("\r\n")
     assert {"master_link_status:down", "slave_priority:0"} <= set(told)
     assert any(line.startswith(f"master_stream_error:{said}") for line in told), told
-    assert any(line.startswith("master_link_error:The stream of MASTER p:1 cannot be") for line in told)
+    assert any(
+        line.startswith("master_link_error:Cannot apply the replication stream of MASTER p:1")
+        for line in told
+    )
     assert "unexpected_error_replies:1\r\n" in client.call("INFO", "stats").decode()
     assert await again.greet() == [b"PSYNC", b"?", b"-1"]
 
@@ -128,7 +131,7 @@ async def test_the_old_data_stay_when_the_new_cannot_be_read(
     snapshot = snapshot_of(*[{b"new": b"v"}] * 17)
     await again.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (REPLID, len(snapshot)) + snapshot)
     await primary.accept()
-    assert "keys of database 16, and there are 16 here" in capfd.readouterr().out
+    assert "database 16 is out of range (this node has 16)" in capfd.readouterr().out
     assert stored(node) == {b"k": b"v"}
     assert node.replication.has_data()
 
@@ -164,7 +167,7 @@ async def test_who_lacks_writes_does_not_replace_a_primary_without_data(
     snapshot = snapshot_of({})
     await again.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (b"d" * 40, len(snapshot)) + snapshot)
     await primary.accept()
-    assert "does not take its place, since it lacks writes: NOSUCH" in capfd.readouterr().out
+    assert "will not take over, because it lacks writes: NOSUCH" in capfd.readouterr().out
     assert orders == []
 
 

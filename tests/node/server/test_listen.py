@@ -36,7 +36,7 @@ def test_the_socket_of_one_that_listens_is_left_alone(tmp_path: Path, waiting: i
 def test_a_file_that_is_no_socket_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "precious"
     path.write_text("data")
-    with pytest.raises(ListenError, match="which is not a socket"):
+    with pytest.raises(ListenError, match="exists and is not a socket"):
         unix_listener(str(path), 0, "", 1)
     assert path.read_text() == "data"
 

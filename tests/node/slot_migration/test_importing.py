@@ -186,7 +186,7 @@ def test_a_command_that_fails_ends_it(target: Target, words: list[bytes]) -> Non
     target.hears(b"ACK")
     target.incoming.take(words)
     assert target.job.state is State.CLEANING_UP
-    assert "Failed to process a command of the source" in target.job.message
+    assert "Failed to process a command from the source" in target.job.message
 
 
 def test_a_full_node_ends_it(target: Target) -> None:

@@ -70,7 +70,7 @@ async def test_a_source_that_stands_still_is_given_up(
         await trio.sleep(TIMEOUT_S * 2)  # the snapshot took as long
         await theirs.send_all(_set(1))
         start_s = trio.current_time()
-        with pytest.raises(Failed, match="did not go on in time"):
+        with pytest.raises(Failed, match="Timed out waiting for changes"):
             await pull._follow(source)
         assert TIMEOUT_S <= trio.current_time() - start_s < TIMEOUT_S + 1
         nursery.cancel_scope.cancel()

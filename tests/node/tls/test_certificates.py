@@ -31,7 +31,7 @@ def test_what_is_no_certificate(tmp_path: Path):
     with pytest.raises(ValueError, match="has no certificate"):
         read_certificate(str(path))
     path.write_text("-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n")
-    with pytest.raises(ValueError, match="cut off"):
+    with pytest.raises(ValueError, match="truncated"):
         read_certificate(str(path))
 
 

@@ -50,7 +50,7 @@ def directory(tmp_path: Path, pack: Pack) -> Path:
 def test_a_good_aof(run: Run, directory: Path) -> None:
     status, said = run(directory / "a.manifest")
     assert status == 0
-    assert "RDB with 1 keys" in said
+    assert "RDB with 1 key," in said
     assert said.endswith("All files are good.")
 
 
@@ -61,7 +61,7 @@ def test_a_torn_tail_is_cut_when_asked_for_and_kept(run: Run, directory: Path, p
     last.write_bytes(good + torn)
     status, said = run(directory / "a.manifest")
     assert status == 1
-    assert f"the transaction that begins at offset {len(good)} has no end" in said
+    assert f"the transaction at offset {len(good)} has no EXEC" in said
     assert f"The last {len(torn)} bytes can be cut off: use --fix." in said
     status, said = run("--fix", directory / "a.manifest", answer=False)
     assert (status, last.read_bytes()) == (1, good + torn)
@@ -71,7 +71,7 @@ def test_a_torn_tail_is_cut_when_asked_for_and_kept(run: Run, directory: Path, p
     assert (directory / f"a.2.incr.aof.cut-{len(good)}").read_bytes() == torn
     status, said = run(directory / "a.manifest")
     assert status == 0
-    assert f"a.2.incr.aof.cut-{len(good)} is not named by the manifest" in said
+    assert f"a.2.incr.aof.cut-{len(good)} is not listed in the manifest" in said
 
 
 def test_only_the_last_file_is_ever_cut(run: Run, directory: Path) -> None:
@@ -79,7 +79,7 @@ def test_only_the_last_file_is_ever_cut(run: Run, directory: Path) -> None:
     first.write_bytes(first.read_bytes() + b"*3\r\n")
     status, said = run("--fix", directory / "a.manifest")
     assert status == 1
-    assert "Nothing is cut: it is not the last file" in said
+    assert "Nothing is cut: this is not the last file" in said
 
 
 @pytest.mark.parametrize("damage", [b"garbage", b"\0\0\0\0", b"*1\r\n$-1\r\n", b"+OK\r\n"])
@@ -89,7 +89,7 @@ def test_damage_in_the_middle_is_never_cut(run: Run, directory: Path, pack: Pack
     last.write_bytes(good + damage + b"\r\n" + pack("SET", "later", "1"))
     status, said = run("--fix", directory / "a.manifest")
     assert status == 1
-    assert f"whole up to {len(good)}" in said
+    assert f"valid up to offset {len(good)}" in said
     assert "commands follow the damage" in said
     last.write_bytes(good + damage)
     assert run("--fix", directory / "a.manifest", answer=True)[0] == 0, "no commands follow"
@@ -162,9 +162,9 @@ def test_an_aof_that_is_damaged_in_the_middle_is_salvaged_and_kept_whole(
     manifest = (directory / "a.manifest").read_text()
     status, said = run("--salvage", directory / "a.manifest", answer=False)
     assert status == 1
-    assert f"Cut at offset {len(good)}, the AOF loses {len(damaged) - len(good)} bytes of this file" in said
-    assert "4 whole commands (3 SET, 1 DEL)" in said
-    assert f"all of a.2.incr.aof, {len(later)} bytes: 3 whole commands" in said
+    assert f"Cutting at offset {len(good)} drops {len(damaged) - len(good)} bytes of this file" in said
+    assert "4 complete commands (3 SET, 1 DEL)" in said
+    assert f"all of a.2.incr.aof, {len(later)} bytes: 3 complete commands" in said
     assert (first.read_bytes(), last.read_bytes()) == (damaged, later)
     assert (directory / "a.manifest").read_text() == manifest
     assert not list(directory.glob("*original*"))
@@ -186,7 +186,7 @@ def test_a_single_file_is_salvaged(run: Run, directory: Path, pack: Pack) -> Non
     assert run("--fix", old)[0] == 1
     status, said = run("--salvage", old, answer=True)
     assert (status, old.read_bytes()) == (0, pack("SET", "a", "1"))
-    assert "1 whole commands (1 SET)" in said
+    assert "1 complete command (1 SET)" in said
     assert (directory / "old.aof.original-1").read_bytes() == damaged
 
 

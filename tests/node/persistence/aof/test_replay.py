@@ -97,7 +97,7 @@ async def test_a_torn_tail_is_refused_with_its_offset_where_that_is_wanted(
     good = pack("SET", "a", "1")
     aof = _manifest(tmp_path, ("a.1", good + torn))
     node = make_node(appendonly=True, appendfilename="a", aof_load_truncated=False)
-    with pytest.raises(AofError, match=rf"a\.1: what begins at offset {len(good)} "):
+    with pytest.raises(AofError, match=rf"a\.1: the data from offset {len(good)} "):
         await load_data(node)
     assert (aof / "a.1").read_bytes() == good + torn
 
@@ -159,11 +159,11 @@ async def test_a_torn_file_that_is_not_the_last_refuses_all(
     [
         (
             ("NOSUCH", "a"),
-            "Unknown command 'NOSUCH' reading the append only file {path} at offset {offset}. Start",
+            "Unknown command 'NOSUCH' reading the append only file {path} at offset {offset}. Load",
         ),
         (
             ("XGROUP", "NOSUCH", "a"),
-            "The command 'XGROUP' at offset {offset} of the append only file {path} fails: ",
+            "The command 'XGROUP' at offset {offset} of the append only file {path} failed: ",
         ),
         (("SET", "a"), "wrong number of arguments for 'set' command"),
         (("SET", "a", "1", "NOSUCH", "5"), "syntax error"),
