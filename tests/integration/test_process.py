@@ -133,7 +133,7 @@ class TestStart:
 
     def test_directives_that_are_not_served_yet_are_named(self, shoal_node):
         node = shoal_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384", "--appendonly", "yes")
-        told = re.findall(r"Directive (\S+) is accepted but not served yet: (.*)", node.logged())
+        told = re.findall(r"Directive (\S+) is accepted but not supported yet: (.*)", node.logged())
         assert told == [("tls-ciphersuites", "Python's ssl module leaves it to OpenSSL")]
 
     def test_a_unix_socket(self, shoal_node, tmp_path):
@@ -236,7 +236,7 @@ class TestEnd:
         assert written > 100
         assert node.exit_status() == 1
         log = node.logged()
-        assert "Out of memory: the system gives no more" in log
+        assert "Out of memory: the system refused an allocation" in log
         assert "Traceback" not in log
         again = start_node("--dir", str(node.directory)).connect_when_up()
         wait_until(lambda: b"\nloading:0" in again.call("INFO", "persistence"), "the file is loaded")

@@ -200,7 +200,7 @@ def test_old_and_new_records_are_understood() -> None:
         (b"RODIS0010", 0, "not an RDB file"),
         (b"\x00\x01k\x01v" + bytes(200), 0, "not an RDB file"),
         (b"REDIS00x0", 5, "RDB version 00x0 is not known"),
-        (b"REDIS0015", 5, "RDB version 0015 is not known .rdb-version-check relaxed tries it all the same"),
+        (b"REDIS0015", 5, "RDB version 0015 is not known .rdb-version-check relaxed tries to load it anyway"),
         (b"REDIS0000", 5, "RDB version 0000 is not known"),
         (b"REDIS0080", 5, "RDB version 0080 is not known"),
         (b"VALKEY011", 6, "RDB version 011 is not known"),
@@ -208,12 +208,12 @@ def test_old_and_new_records_are_understood() -> None:
         (b"VALKEY083", 6, "RDB version 083 is not known"),
         (b"REDIS0012\xf3\x01k", 9, "unknown type or opcode 243"),
         (b"REDIS0014\xc8\x01k\x01v", 9, "unknown type or opcode 200"),
-        (b"VALKEY080\xf3\x01j\x01\x02\x01", 15, "the slots 2 to 1"),
+        (b"VALKEY080\xf3\x01j\x01\x02\x01", 15, "slot range 2 to 1"),
         (b"REDIS0010\xc8\x01k\x01v", 9, "unknown type or opcode 200"),
         (b"REDIS0010\xfc" + bytes(8) + b"\xff", 18, "opcode 255 between a key's expiry and the key"),
         (b"REDIS0010\xf6\x00", 9, "pre-release"),
-        (b"REDIS0010\xfe\x81" + bytes([255] * 8), 19, "database 18446744073709551615"),
-        (b"REDIS0010\xf7\x00\x01", 12, "when to load"),
+        (b"REDIS0010\xfe\x81" + bytes([255] * 8), 19, "database number 18446744073709551615"),
+        (b"REDIS0010\xf7\x00\x01", 12, "'when' field"),
         (b"REDIS0010\xf7\x00\x02\x00\x06", 14, "unknown opcode 6"),
         (b"REDIS0010\x00\x01k\x01v\xff12345678", 15, "the checksum does not match"),
     ],
@@ -236,7 +236,7 @@ def test_an_error_names_the_key_and_its_type() -> None:
     twice = b"REDIS0010\x04\x01h\x02\x01f\x01v\x01f\x01w"
     with pytest.raises(RdbError) as error:
         _read([twice])
-    assert str(error.value) == f"a field twice at byte {len(twice)}, in the value of the key b'h' (hash)"
+    assert str(error.value) == f"a duplicate field at byte {len(twice)}, in the value of the key b'h' (hash)"
 
 
 @pytest.mark.parametrize(
