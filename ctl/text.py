@@ -12,6 +12,8 @@ import re
 import shlex
 from collections.abc import Iterable
 
+from gossip.slots import SlotSet
+
 _OBEYED = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"  # C0 except tab and line feed, DEL, C1
     "\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb"  # bidi, invisible, line ends
@@ -45,6 +47,20 @@ def listed(names: Iterable[str], verb: str = "", limit: int = 6) -> str:
     more = len(known) - limit
     text = ", ".join(known[:limit]) + (f" and {more} more" if more > 0 else "")
     return f"{text} {_of_many(verb) if len(known) > 1 else verb}".rstrip()
+
+
+def shortened(slots: SlotSet, limit: int = 6) -> str:
+    """The first `limit` ranges, in the notation that operators use."""
+    ranges = slots.ranges()
+    text = str(SlotSet.from_ranges(ranges[:limit]))
+    return text if len(ranges) <= limit else f"{text} and {count(len(ranges) - limit, 'more range')}"
+
+
+def slots_named(slots: SlotSet, verb: str = "") -> str:
+    """`slot 5`, `slots 0-99 200`; with a verb `slot 5 has`, `slots 0-99 200 have`."""
+    if len(slots) == 1:
+        return f"slot {slots} {verb}".rstrip()
+    return f"slots {shortened(slots)} {_of_many(verb)}".rstrip()
 
 
 def _of_many(verb: str) -> str:

@@ -21,6 +21,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, refused
 from ctl.execute.slot_move import Moved, Route
 from ctl.snapshot import Address
+from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
 
@@ -124,7 +125,8 @@ class AtomicMover:
                 failures += 1
                 if failures == TRIES_MAX:
                     raise CtlError(
-                        f"{route.source} did not hand over slots {left}: {job.state} {job.message}".rstrip(),
+                        f"{route.source} did not hand over {slots_named(left)}: "
+                        + f"{job.state} {job.message}".rstrip(),
                         "Nothing was changed. Its log may say more.",
                     )
         except LinkError as error:
@@ -153,7 +155,7 @@ class AtomicMover:
         for job in running:
             if job.target_id != route.target_id:
                 raise CtlError(
-                    f"{route.source} is already handing slots {job.slots} over to {job.target_id[:8]}",
+                    f"{route.source} is already handing {slots_named(job.slots)} over to {job.target_id[:8]}",
                     "Wait for it, or cancel it with CLUSTER CANCELSLOTMIGRATIONS.",
                 )
         if running:

@@ -38,6 +38,7 @@ from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
 from ctl.execute.gather import ask, gather_only, refused
 from ctl.plan.steps import first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
+from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, ReplyError
 
@@ -214,7 +215,7 @@ class Mover:
         ours = [slot for slot in slots if slot in at_source and slot not in at_target]
         if strangers := SlotSet(slots) - SlotSet([*done, *ours]):
             raise CtlError(
-                f"slots {strangers} are owned neither by {route.source} nor by {route.target}",
+                f"{slots_named(strangers, 'is')} owned neither by {route.source} nor by {route.target}",
                 "The slot map has changed meanwhile. `ctl cluster status` shows it.",
             )
         return ours, done
@@ -552,12 +553,6 @@ def _unheard_by(view: NodeView, owners: dict[str, SlotSet], epochs: dict[str, in
     for owner, slots in owners.items():
         everything |= slots
         if slots - known.get(owner, SlotSet()):
-            return f"{view.address} does not know the new owner of slots {_few(slots)} yet"
+            return f"{view.address} does not know the new owner of {slots_named(slots)} yet"
     open_here = SlotSet([*view.myself.migrating, *view.myself.importing]) & everything
-    return f"{view.address} still has slots {_few(open_here)} open" if open_here else None
-
-
-def _few(slots: SlotSet) -> str:
-    ranges = slots.ranges()
-    text = str(SlotSet.from_ranges(ranges[:3]))
-    return text if len(ranges) <= 3 else f"{text} …"
+    return f"{view.address} still has {slots_named(open_here)} open" if open_here else None

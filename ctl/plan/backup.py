@@ -18,6 +18,7 @@ from typing import Any, TypeAlias
 from ctl.errors import CtlError
 from ctl.plan.steps import PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member
+from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
 FORMAT = 1
@@ -142,7 +143,7 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[Source
     """
     if snapshot.uncovered:
         raise PlanError(
-            f"slots {snapshot.uncovered} have no owner: a backup would lack their keys",
+            f"{slots_named(snapshot.uncovered, 'has')} no owner: a backup would lack their keys",
             "`ctl cluster check` says more.",
         )
     if (moving := opened(snapshot)) is not None:

@@ -16,10 +16,10 @@ from typing import Literal, TypeAlias
 
 from ctl.inspection import Inspection
 from ctl.plan.findings import backups, copies, drift, nodes, placement, replication, slots, streams
-from ctl.plan.findings.finding import SEVERITIES, Check, Finding, Severity, role, shortened
+from ctl.plan.findings.finding import SEVERITIES, Check, Finding, Severity, role
 from ctl.snapshot import ClusterSnapshot
 
-__all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "role", "shortened", "worst"]
+__all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "role", "worst"]
 
 Condition: TypeAlias = Literal["ok", "warning", "error", "fail"]
 PASSING = ("disputed-slots", "foreign-keys", "map-disagreement", "open-slots", "slot-migration")

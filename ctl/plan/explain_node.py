@@ -14,10 +14,11 @@ from collections.abc import Iterator, Mapping
 
 from ctl.inspection import Inspection
 from ctl.plan.explain import Explanation, Statement
-from ctl.plan.findings.finding import count, names, role, shortened
+from ctl.plan.findings.finding import count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.plan.watch import lag_bytes
 from ctl.snapshot import Member, NodeLine, NodeView
+from ctl.text import shortened
 
 DEFAULT_NODE_TIMEOUT_MS = 15_000
 DEFAULT_VALIDITY_FACTOR = 10

@@ -27,12 +27,13 @@ from dataclasses import dataclass
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Roster, Step
 from ctl.plan.failover import find_one
-from ctl.plan.findings.finding import NO_SLOTS, count, names, shortened
+from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.nodes import moved, strangers
 from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
 from ctl.plan.repairs import Bump, Introduce, Keep, Settle
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Member
+from ctl.text import slots_named
 from gossip.slots import SlotSet
 
 TTL_TOLERANCE_MS = 2000
@@ -180,7 +181,7 @@ class _Planner:
                     reason = f"it shares epoch {member.line.config_epoch} with {members[0].name}"
                     bumps[member.node_id] = Bump(member.node_id, reason)
         for member, slots in self._unheard_claims().items():
-            reason = f"other nodes reject its claim to slots {shortened(slots)}"
+            reason = f"other nodes reject its claim to {slots_named(slots)}"
             bumps.setdefault(member.node_id, Bump(member.node_id, reason))
         return list(bumps.values())
 
@@ -288,7 +289,7 @@ class _Planner:
         if not self._wishes.cover_uncovered:
             self._leave(
                 "uncovered-slots",
-                f"slots {shortened(missing)} have no owner; ctl cannot tell whether their keys are lost",
+                f"{slots_named(missing, 'has')} no owner; ctl cannot tell whether their keys are lost",
                 "Bring back the node that had them, or assign them: --cover-uncovered",
                 missing,
             )
@@ -389,11 +390,7 @@ class _Planner:
 
     def _risks(self, settles: Sequence[Settle]) -> Iterable[str]:
         for member in self._forgotten:
-            lost = (
-                f"; the keys of its slots {shortened(member.line.slots)} are lost"
-                if member.line.slots
-                else ""
-            )
+            lost = f"; the keys of its {slots_named(member.line.slots)} are lost" if member.line.slots else ""
             yield f"{member.name} is forgotten permanently{lost}."
         if any(step.reason == "no node has keys in them" for step in settles):
             yield (

@@ -9,7 +9,7 @@ from __future__ import annotations
 from ctl.plan.change import Change, Move, Roster
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from ctl.text import count
+from ctl.text import count, slots_named
 from gossip.slots import SlotSet
 
 
@@ -27,7 +27,7 @@ def plan_leftover(snapshot: ClusterSnapshot) -> Change | None:
             pairs.setdefault(slot, set()).add((source, me.node_id))
     if unclear := SlotSet(slot for slot, ends in pairs.items() if len(ends) > 1):
         raise PlanError(
-            f"slots {unclear} are open between more than two nodes, so their owner is unclear",
+            f"{slots_named(unclear, 'is')} open between more than two nodes, so their owner is unclear",
             "`ctl cluster fix` checks where their keys are.",
         )
     moves: dict[tuple[str, str], list[int]] = {}

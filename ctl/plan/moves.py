@@ -8,7 +8,7 @@ from ctl.plan.change import Move
 from ctl.plan.failover import find_one
 from ctl.plan.steps import ArgumentError, PlanError, SilentError
 from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import listed
+from ctl.text import listed, slots_named
 from gossip.slots import SlotSet
 
 HAND_OVER = "Writes pause once for each group of slots, at the hand-over."
@@ -24,8 +24,8 @@ def refuse_unless_settled(snapshot: ClusterSnapshot) -> None:
     if opened:
         slots = SlotSet(slot for m in opened for slot in (*m.line.migrating, *m.line.importing))
         raise PlanError(
-            f"slots {slots} are open at {', '.join(m.name for m in opened)}: a move was started but not "
-            "finished",
+            f"{slots_named(slots, 'is')} open at {', '.join(m.name for m in opened)}: a move was started "
+            "but not finished",
             "`ctl cluster resume` finishes it, `rollback` undoes it, `fix` repairs what neither can.",
         )
     for member in snapshot.primaries:

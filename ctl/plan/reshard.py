@@ -10,6 +10,7 @@ from ctl.plan.failover import find_one
 from ctl.plan.moves import moves_of, owners_of, primary_named, refuse_unless_settled, taken_from_end
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
 ALL = "all"
@@ -65,12 +66,14 @@ def _named(
 ) -> tuple[Move, ...]:
     owners = owners_of(snapshot)
     if unowned := slots - SlotSet(owners):
-        raise PlanError(f"slots {unowned} have no owner", "`ctl cluster fix` gives them one.")
+        raise PlanError(f"{slots_named(unowned, 'has')} no owner", "`ctl cluster fix` gives them one.")
     if givers:
         theirs = SlotSet(slot for giver in givers for slot in giver.line.slots)
         if strange := slots - theirs - to.line.slots:
             owner = find_one(snapshot, owners[next(iter(strange))])
-            raise PlanError(f"slots {strange} do not belong to the given sources: {owner.name} owns them")
+            raise PlanError(
+                f"{slots_named(strange, 'does')} not belong to the given sources: {owner.name} owns them"
+            )
     return moves_of(owners, dict.fromkeys(slots, to.node_id))
 
 

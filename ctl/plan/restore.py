@@ -18,6 +18,7 @@ from ctl.plan.findings.finding import count
 from ctl.plan.steps import PlanError, SilentError
 from ctl.plan.users import Users
 from ctl.snapshot import Address, ClusterSnapshot
+from ctl.text import slots_named
 
 Existing = Literal["refuse", "replace", "skip"]
 CONFLICTS_KEPT = 1000
@@ -138,7 +139,9 @@ def check_databases(filled: set[int], databases: Databases) -> None:
 def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -> int:
     """The cluster's key count. Raises PlanError if it is unhealthy, or must be empty and is not."""
     if snapshot.uncovered:
-        raise PlanError(f"slots {snapshot.uncovered} have no owner", "`ctl cluster check` says more.")
+        raise PlanError(
+            f"{slots_named(snapshot.uncovered, 'has')} no owner", "`ctl cluster check` says more."
+        )
     for member in snapshot.primaries:
         if member.line.slots and not member.healthy:
             raise SilentError(

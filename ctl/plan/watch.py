@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from ctl.inspection import SlotMigration
-from ctl.plan.findings.finding import Finding, count, role, shortened
+from ctl.plan.findings.finding import Finding, count, role
 from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import shortened
 from gossip.slots import SlotSet
 
 Kind = Literal[

@@ -20,7 +20,7 @@ from ctl.plan.change import (
 from ctl.plan.findings.finding import count
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import Bump, Introduce, Settle
-from gossip.slots import SlotSet
+from ctl.text import shortened
 
 SECRETS = ("requirepass", "masterauth", "tls-key-file-pass", "tls-client-key-file-pass")
 
@@ -53,7 +53,7 @@ def step_title(step: Step, roster: Roster) -> str:
             return f"restart {roster.name(step.node)} with {program}"
         case Settle(owner, slots, keys):
             moved = f", moving {count(keys, 'key')} there" if keys else ""
-            return f"settle {count(len(slots), 'slot')} on {roster.name(owner)}{moved}: {few_ranges(slots)}"
+            return f"settle {count(len(slots), 'slot')} on {roster.name(owner)}{moved}: {shortened(slots, 4)}"
         case Bump(node):
             return f"give {roster.name(node)} a new config epoch"
         case Introduce(node, other):
@@ -76,10 +76,3 @@ def step_title(step: Step, roster: Roster) -> str:
 def shown_value(name: str, value: str) -> str:
     """A directive's value for display, with passwords masked."""
     return "***" if name.lower() in SECRETS and value else value
-
-
-def few_ranges(slots: SlotSet, limit: int = 4) -> str:
-    """The first `limit` ranges, in the notation that operators use."""
-    ranges = slots.ranges()
-    text = str(SlotSet.from_ranges(ranges[:limit]))
-    return text if len(ranges) <= limit else f"{text} and {count(len(ranges) - limit, 'more range')}"

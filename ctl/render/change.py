@@ -10,10 +10,11 @@ from rich.text import Text
 from ctl.plan.change import Change, Configure, Move, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.passwords import PasswordStep
-from ctl.plan.wording import few_ranges, shown_value, step_title
+from ctl.plan.wording import shown_value, step_title
 from ctl.render.machine import Json
 from ctl.render.terminal import warn
 from ctl.render.words import duration, memory, plural, rate
+from ctl.text import shortened
 
 
 def print_plan(console: Console, change: Change) -> None:
@@ -22,7 +23,7 @@ def print_plan(console: Console, change: Change) -> None:
     for number, step in enumerate(change.steps, start=1):
         line = Text(f"{number:>3}  {step_title(step, change.roster)}")
         if isinstance(step, Move):
-            line.append(f"  {few_ranges(step.slots)}", style="dim")
+            line.append(f"  {shortened(step.slots, 4)}", style="dim")
             line.append(f"  {cost(step.keys, step.size_bytes)}", style="dim")
         console.print(line)
     if len(change.moves) > 1:

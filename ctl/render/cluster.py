@@ -10,11 +10,11 @@ from rich.table import Table
 from rich.text import Text
 
 from ctl.plan.check import Condition, condition
-from ctl.plan.findings.finding import Finding, shortened
+from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
 from ctl.render.words import health, memory, plural, primary_of, state_of
 from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import name_of, one_line, span
+from ctl.text import name_of, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
 
 if TYPE_CHECKING:

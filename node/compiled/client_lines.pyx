@@ -9,14 +9,12 @@ Source: https://redis.io/commands/client-list/
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 from libc.string cimport strlen
 
 from node.compiled.attributes cimport read
 from node.compiled.places cimport Py_None, at, fd_of, is_a, is_steady, is_true
 from node.engine.buffer cimport Buffer, append, clear, reserve
-from node.engine.memory cimport prefetch
 from node.engine.numbers cimport write_integer
 
 import sys
@@ -29,9 +27,6 @@ LISTED_AT_ONCE = 128
 
 cdef enum:
     DIGITS_MAX = 20
-    AHEAD = 4  # sessions
-    CACHE_LINE_BYTES = 64
-    PREFETCHED_BYTES = 384  # the size of a session
     SESSION_BYTES = 1500  # measured memory of an idle connection (session, call, connection, parser)
 
 cdef Buffer _out
@@ -137,30 +132,17 @@ cdef int _put_line(session, int64_t now_ms, list argv) except -1:
     return 0
 
 
-cdef inline void _prefetch_attributes(PyObject* owner) noexcept:
-    cdef Py_ssize_t offset
-    for offset in range(0, PREFETCHED_BYTES, CACHE_LINE_BYTES):
-        prefetch(<const char*> owner + offset)
+def not_at_rest(sessions):
+    """Replicas, and sessions that may hold input or output. Most are idle; asking each took milliseconds."""
+    return [session for session in sessions if session.is_replica or not _is_at_rest(session)]
 
 
-def survey(sessions, int64_t after_ms=0):
-    """The sessions that are replicas or may have pending input or output, and how many have sent something since `after_ms`.
-
-    Most clients are idle, and so are not in the processor's cache: sessions and their connections are prefetched.
-    """
-    cdef list every = list(sessions), found = []
-    cdef Py_ssize_t count = len(every), seen = 0, nth
-    for nth in range(count):
-        if nth + 2 * AHEAD < count:
-            _prefetch_attributes(<PyObject*> every[nth + 2 * AHEAD])
-        if nth + AHEAD < count and at.connection != NULL:  # without a data plane the offsets are unknown
-            _prefetch_attributes(read(every[nth + AHEAD], at.session_transport))
-            prefetch(read(every[nth + AHEAD], at.session_seen))
-        session = every[nth]
-        seen += <int64_t> session.last_seen_ms > after_ms
-        if session.is_replica or not _is_at_rest(session):
-            found.append(session)
-    return found, seen
+def count_seen(sessions, int64_t after_ms):
+    """How many sessions have sent something since `after_ms`."""
+    cdef Py_ssize_t count = 0
+    for session in sessions:
+        count += <int64_t> session.last_seen_ms > after_ms
+    return count
 
 
 def client_line(session, int64_t now_ms, list argv=None):

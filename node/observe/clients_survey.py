@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from node.base.clock import Clock
-from node.compiled.client_lines import survey
+from node.compiled.client_lines import count_seen, not_at_rest
 from node.session.session import Session
 
 ASKED_AT_ONCE = 2048
@@ -33,9 +33,8 @@ class Buffers:
     replica_output: int = 0
 
     def add(self, sessions: Collection[Session], now_ms: int) -> None:
-        busy, active = survey(sessions, now_ms - _ACTIVE_MS)
-        self.active += active
-        for session in busy:
+        self.active += count_seen(sessions, now_ms - _ACTIVE_MS)
+        for session in not_at_rest(sessions):
             transport = session.transport
             output = transport.output_bytes()
             self.longest_input = max(self.longest_input, transport.pending_bytes())

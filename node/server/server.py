@@ -15,7 +15,7 @@ from node.acl.service import Acl
 from node.base.clock import Clock
 from node.clients.registry import Clients
 from node.compiled.accepting import Entrance
-from node.compiled.client_lines import client_line, survey
+from node.compiled.client_lines import client_line, not_at_rest
 from node.compiled.plane import Plane
 from node.config import table as directives
 from node.config.config import Config
@@ -301,8 +301,7 @@ class Server:
 
     def tend(self) -> None:
         """Closes clients that do not read, and idle ones; called by the cron every second."""
-        busy, _ = survey(self._clients)
-        for session in busy:
+        for session in not_at_rest(self._clients):
             if isinstance(session.transport, Connection):
                 session.transport.check_output_limit()
         self._close_idle()

@@ -9,7 +9,8 @@ import unicodedata
 
 import pytest
 
-from ctl.text import json_text, listed, name_of, one_line, quoted, shown
+from ctl.text import json_text, listed, name_of, one_line, quoted, shown, slots_named
+from gossip.slots import SlotSet
 from programs import program
 
 REORDERING = {"LRE", "RLE", "LRO", "RLO", "PDF", "LRI", "RLI", "FSI", "PDI"}
@@ -69,3 +70,11 @@ def test_json_means_the_same(obeyed: list[str]) -> None:
     written = json_text(document, indent=2)
     assert json.loads(written) == document
     assert shown(written) == written
+
+
+@pytest.mark.parametrize(
+    ("slots", "verb", "text"),
+    [([5], "is", "slot 5 is"), ([5, 6, 9], "has", "slots 5-6 9 have"), ([5, 6], "", "slots 5-6")],
+)
+def test_slots_agree_with_their_verb(slots: list[int], verb: str, text: str) -> None:
+    assert slots_named(SlotSet(slots), verb) == text

@@ -45,13 +45,6 @@ class Check(Protocol):
     def __call__(self, inspection: Inspection, /) -> Iterator[Finding]: ...
 
 
-def shortened(slots: SlotSet, limit: int = 6) -> str:
-    """The first `limit` ranges, in the notation that operators use."""
-    ranges = slots.ranges()
-    text = str(SlotSet.from_ranges(ranges[:limit]))
-    return text if len(ranges) <= limit else f"{text} and {count(len(ranges) - limit, 'more range')}"
-
-
 def role(member: Member) -> str:
     return "primary" if member.is_primary else "replica"
 

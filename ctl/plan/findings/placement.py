@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterator
 from typing import Literal
 
 from ctl.inspection import Inspection
-from ctl.plan.findings.finding import Finding, shortened
+from ctl.plan.findings.finding import Finding
 from ctl.snapshot import Member
+from ctl.text import shortened
 
 Kind = Literal["host", "zone"]
 

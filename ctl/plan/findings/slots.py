@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from ctl.inspection import Inspection
-from ctl.plan.findings.finding import FIX, Finding, count, names, shortened
+from ctl.plan.findings.finding import FIX, Finding, count, names
 from ctl.snapshot import Member
+from ctl.text import shortened, slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
 
@@ -60,7 +61,7 @@ def map_disagreement(inspection: Inspection) -> Iterator[Finding]:
             yield Finding(
                 "error",
                 "map-disagreement",
-                f"{view.address} disagrees with most nodes on who owns slots {shortened(slots)}",
+                f"{view.address} disagrees with most nodes on who owns {slots_named(slots)}",
                 "It sends clients to the wrong node. Normal for a few seconds after a change; if it persists,"
                 " its bus links do not work or the owner's epoch is too small.",
                 (view.myself.node_id,),

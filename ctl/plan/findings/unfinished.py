@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ctl.plan.findings.finding import Finding, a, count, names, shortened
+from ctl.plan.findings.finding import Finding, a, count, names
 from ctl.snapshot import ClusterSnapshot
+from ctl.text import shortened
 from gossip.slots import SlotSet
 
 if TYPE_CHECKING:

@@ -209,7 +209,7 @@ def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_r
     made("add-node", f"localhost:{new}", *place, "--yes")
     assert len(made.json("nodes")) == 7
     said = made("remove-node", str(new), *place, "--dry-run")
-    assert "fail-over is gone" not in said
+    assert "no majority is left" not in said
     made("reshard", "--from", str(ports(made)[0]), "--to", str(new), "--slots", "2", *place, "--yes")
     removed = made("remove-node", str(new), *place, "--yes")  # it goes on to run, and knows nobody
     assert "all 6 nodes agree" in removed

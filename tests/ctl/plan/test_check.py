@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from ctl.plan.change import Change, Move, Roster
-from ctl.plan.check import Finding, check, condition, shortened
+from ctl.plan.check import Finding, check, condition
 from ctl.plan.findings.unfinished import begun
 from ctl.snapshot import ClusterSnapshot
+from ctl.text import shortened
 
 
 def codes(snapshot: ClusterSnapshot) -> dict[str, Finding]:
