@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 _KINDS = {
     "": "string",
@@ -30,8 +30,7 @@ _VALUE = re.compile(r"(?P<name>[^:/]+)(?::(?P<kind>[a-z])(?P<spec>\d*))?(?:/(?P<
 _CLOSING = {"<": ">", "(": ")", "[": "]"}
 
 
-@dataclass(frozen=True, slots=True)
-class Argument:
+class Argument(NamedTuple):
     """`kind` is the type as COMMAND DOCS names it; `parts` are the members of a block or the branches of a
     choice (oneof). `key_spec` is an index into the command's key specifications, -1 if this is not a key.
     """
@@ -99,7 +98,7 @@ class _Reader:
         if self._peek() == "[":
             self._at += 1
             (inner,) = self.items("]")
-            return replace(inner, optional=True)
+            return inner._replace(optional=True)
         word, token = self._next(), None
         if _is_token(word):
             after = self._peek()
@@ -129,7 +128,7 @@ class _Reader:
     def _repeated(self, argument: Argument) -> Argument:
         if not self._peek().endswith("..."):
             return argument
-        return replace(argument, multiple=True, repeats_token=self._next() == ",...")
+        return argument._replace(multiple=True, repeats_token=self._next() == ",...")
 
 
 def _pure(name: str, token: str) -> Argument:

@@ -13,7 +13,7 @@ CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
     asyncio click ctl difflib email http json multiprocessing prometheus_client rich unittest
-    gossip.sentinel gossip.testing node.persistence.aof.check node.rdb.check node.registry.syntax
+    gossip.sentinel gossip.testing node.persistence.aof.check node.rdb.check
     node.sentinel node.slot_migration.service
 """
 HELP_WITHOUT = "asyncio gossip hiredis node rich trio"
