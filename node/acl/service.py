@@ -1,9 +1,9 @@
 """Access control: who clients are, and what they may do.
 
-A session always belongs to a user: `default` until it logs in. Most users may do everything, and their
-sessions take the dispatcher's fast path. Sessions of other users (`session.restricted`) take the full path,
-which checks each request against the user's selectors. Commands from the primary and from the AOF belong to
-no user and are not checked.
+A session always belongs to a user: `default` until it logs in. Most users may do everything, and nothing is
+checked for them. Requests of other users (`session.restricted`) are checked in the engine where possible
+(`node.engine.rights`), else against the user's selectors on the dispatcher's full path. Commands from the
+primary and from the AOF belong to no user and are not checked.
 
 A change to a user takes effect at once: for the next command, for commands queued in a transaction (checked
 again at EXEC) and for a blocked command that is about to be served. Clients are disconnected if their user is

@@ -49,6 +49,7 @@ from node.keyspace.disposal import Disposal
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
 from node.observe.access import Accesses
+from node.observe.clients_survey import ClientsSurvey
 from node.observe.closer_look import CloserLook
 from node.observe.commandlog import CommandLog
 from node.observe.commandstats import Timing
@@ -233,10 +234,11 @@ class Parts:
         self.info = Info()
         self.scripting = Scripting(config, self.log, self.guards, self.stats)
         self.memory = MemoryWatch(self.scripting.memory_bytes, lambda: self.changes.total)
+        self.clients_survey = ClientsSurvey(self.clients.sessions, self.clock)
         self.memory_report = MemoryReport(
             self.memory,
             self.databases,
-            self.clients.__iter__,
+            self.clients_survey,
             lambda: len(self.replication.stream.backlog or ()),
             lambda: self.aof.writer.buffer_bytes,
         )

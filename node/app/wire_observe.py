@@ -55,7 +55,7 @@ def _cluster_info(parts: Parts) -> dict[str, str]:
 def _tell_in_info(parts: Parts) -> None:
     """Registers the sources of INFO's fields, in Redis's order."""
     info = parts.info
-    clients = ClientsSurvey(parts.clients.sessions, parts.clock)
+    clients = parts.clients_survey
     parts.cron.every_round.append(clients.step)
     parts.cron.due_in_s.append(clients.due_in_s)
     observed = Observed(

@@ -14,7 +14,7 @@ from node.base.timers import Timers
 from node.clients.registry import POSTPONED, Clients
 from node.session.session import Block, Session
 
-SLICE_S = 0.00025
+SLICE_S = 0.0002
 ITEMS_AT_ONCE = 32
 
 Item = TypeVar("Item")

@@ -18,7 +18,7 @@ from node.config.special import OomScores
 
 MB = 1 << 20
 
-_ALLOCATOR = "Python manages memory allocation"
+_ALLOCATOR = "Shoal has its own allocator and tables, which have no such settings"
 _CRASHES = "a failing node logs a Python traceback"
 _ALWAYS_LATER = "a replica always frees its old data incrementally"
 _NO_MPTCP = "connections are plain TCP"

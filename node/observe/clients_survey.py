@@ -1,8 +1,8 @@
-"""Statistics on the buffers of all clients, for INFO.
+"""Statistics on the buffers of all clients, for INFO and MEMORY STATS.
 
-Up to a few thousand clients are surveyed at once, at most ten times a second. Surveying more at once would
-stall the server whenever a dashboard polls. So they are surveyed a tenth at a time, ten times a second, and
-INFO reports the totals of the last complete round.
+Each client costs a few cache misses. A few hundred are surveyed on request, at most ten times a second. More
+would stall the server whenever a dashboard polls, so the cron surveys them once a second (thousands in ten
+steps), and requests get the totals of the last complete pass.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ from node.base.clock import Clock
 from node.compiled.client_lines import count_seen, not_at_rest
 from node.session.session import Session
 
-ASKED_AT_ONCE = 2048
-_PARTS = 10
+ASKED_AT_ONCE = 256
+STEP_CLIENTS = 2048
+_STEPS = 10  # for more clients than that
+_PASS_MS = 900  # just under the period of an idle cron
 _KEPT_MS = 100
 _ACTIVE_MS = 512  # as in redis-server
 
@@ -31,19 +33,23 @@ class Buffers:
     longest_output: int = 0
     client_output: int = 0
     replica_output: int = 0
+    client_input: int = 0
+    replica_input: int = 0
 
     def add(self, sessions: Collection[Session], now_ms: int) -> None:
         self.active += count_seen(sessions, now_ms - _ACTIVE_MS)
         for session in not_at_rest(sessions):
             transport = session.transport
-            output = transport.output_bytes()
-            self.longest_input = max(self.longest_input, transport.pending_bytes())
+            output, pending = transport.output_bytes(), transport.pending_bytes()
+            self.longest_input = max(self.longest_input, pending)
             self.longest_output = max(self.longest_output, output)
             if session.is_replica:
                 self.replicas += 1
                 self.replica_output += output
+                self.replica_input += pending
             else:
                 self.client_output += output
+                self.client_input += pending
 
 
 class ClientsSurvey:
@@ -53,7 +59,8 @@ class ClientsSurvey:
         self._sessions = sessions
         self._clock = clock
         self._looked: tuple[int, int] | None = None  # the client count and time of the last survey
-        self._left: list[Session] = []  # not yet surveyed in the current round
+        self._left: list[Session] = []  # not yet surveyed in the current pass
+        self._began_ms = 0  # of the last pass
         self._size = 0  # sessions per step
         self._gathered = Buffers()
         self.told = Buffers()
@@ -73,13 +80,16 @@ class ClientsSurvey:
         return self.told
 
     def step(self) -> None:
-        """Called by the cron every 100 ms while there are many clients."""
+        """Called by the cron in each round."""
         if len(self._sessions) <= ASKED_AT_ONCE:
             self._left.clear()
             return
         if not self._left:
+            if 0 <= self._clock.now_ms - self._began_ms < _PASS_MS:
+                return
+            self._began_ms = self._clock.now_ms
             self._left = list(self._sessions.values())
-            self._size = -(-len(self._left) // _PARTS)
+            self._size = STEP_CLIENTS if len(self._left) <= STEP_CLIENTS else -(-len(self._left) // _STEPS)
             self._gathered = Buffers()
         self._gathered.add(self._left[-self._size :], self._clock.now_ms)
         del self._left[-self._size :]
@@ -88,4 +98,4 @@ class ClientsSurvey:
 
     def due_in_s(self) -> float:
         """Seconds until the next step is due."""
-        return 0 if len(self._sessions) > ASKED_AT_ONCE else math.inf
+        return 0 if self._left else math.inf

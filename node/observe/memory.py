@@ -36,6 +36,7 @@ _OWN_PAGES_FROM_BYTES = 8 << 20  # a larger value gets a mapping of its own
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
 _GLANCE_S = 0.1
+_LOOK_KEPT_S = 2.0  # the cron looks every second
 
 
 class Usage(NamedTuple):
@@ -96,7 +97,12 @@ def usage() -> Usage:
 
 def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
     private, resident = pages
-    return Usage(objects_bytes + memory.in_use()[0] + memory.heap_bytes(), resident, private)
+    return Usage(objects_bytes + _counted_bytes(), resident, private)
+
+
+def _counted_bytes() -> int:
+    """The two running totals."""
+    return memory.in_use()[0] + memory.heap_bytes()
 
 
 def private_bytes() -> int:
@@ -194,13 +200,14 @@ class MemoryWatch:
         return self._note(self._measure())
 
     def glance(self) -> Usage:
-        """The usage, for display. Page counts and Python's small objects may be a tenth of a second old; so
-        may the rest while no key has changed.
+        """The usage, for display. Page counts may be a tenth of a second old, and so may the rest while no
+        key has changed. Python's small objects, which are not data, are those of the last look.
         """
         now_s, changes = time.monotonic(), self._changes()
         before, since_s = self._glanced
+        if now_s - self._looked_s > _LOOK_KEPT_S:
+            self._measure()
         if now_s - since_s > _GLANCE_S:
-            self._objects_bytes = _small_objects_bytes(_python_statistics())
             self._pages, since_s = _pages(), now_s
         elif changes == before:
             return self._last
@@ -218,6 +225,7 @@ class MemoryWatch:
         process = usage()
         self.cost_s = time.thread_time() - begin_s
         self._looked_s = time.monotonic()
+        self._objects_bytes = process.used_bytes - _counted_bytes()
         return process
 
 

@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from node.compiled.client_lines import survey
 from node.keyspace.database import Database
 from node.keyspace.sizes import deadlines_bytes, table_bytes
+from node.observe.clients_survey import ClientsSurvey
 from node.observe.memory import MemoryWatch
-from node.session.session import Session
 
 _WORTH_LOOKING_BYTES = 5 << 20  # with less data than this, ratios are meaningless
 _PEAK_RATIO = 1.5
@@ -61,19 +60,19 @@ class MemoryReport:
         self,
         watch: MemoryWatch,
         databases: list[Database],
-        sessions: Callable[[], Iterable[Session]],
+        clients: ClientsSurvey,
         backlog_bytes: Callable[[], int],
         aof_bytes: Callable[[], int],
     ) -> None:
         self._watch = watch
         self._databases = databases
-        self._sessions = sessions
+        self._clients = clients
         self._backlog_bytes = backlog_bytes
         self._aof_bytes = aof_bytes
 
     def figures(self) -> Figures:
         usage = self._watch.glance()
-        sessions, _ = survey(self._sessions())
+        buffers = self._clients.look()
         return Figures(
             peak=self._watch.peak_bytes,
             used=usage.used_bytes,
@@ -81,8 +80,8 @@ class MemoryReport:
             private=usage.private_bytes,
             resident=usage.resident_bytes,
             backlog=self._backlog_bytes(),
-            replicas=sum(_buffers_bytes(session) for session in sessions if session.is_replica),
-            clients=sum(_buffers_bytes(session) for session in sessions if not session.is_replica),
+            replicas=buffers.replica_input + buffers.replica_output,
+            clients=buffers.client_input + buffers.client_output,
             aof=self._aof_bytes(),
             keys=sum(database.count for database in self._databases),
             tables=[
@@ -97,9 +96,8 @@ class MemoryReport:
         figures = self.figures()
         if figures.used < _WORTH_LOOKING_BYTES:
             return "There is too little data (less than 5 MB) to assess memory use."
-        sessions = list(self._sessions())
-        replicas = sum(session.is_replica for session in survey(sessions)[0])
-        clients = len(sessions) - replicas
+        replicas = self._clients.told.replicas
+        clients = len(self._clients) - replicas
         return "\n".join(_findings(figures, clients, replicas)) or "No problem with memory was found."
 
 
@@ -127,7 +125,3 @@ def _findings(figures: Figures, clients: int, replicas: int) -> Iterable[str]:
             " * Replicas: their buffers take more than 10 MB on average. The replicas or the network cannot "
             "keep up with the writes."
         )
-
-
-def _buffers_bytes(session: Session) -> int:
-    return session.transport.output_bytes() + session.transport.pending_bytes()
