@@ -11,8 +11,10 @@ import json
 import re
 import shlex
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
-from gossip.slots import SlotSet
+if TYPE_CHECKING:  # `ctl --help` imports this module, and must stay quick
+    from gossip.slots import SlotSet
 
 _OBEYED = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"  # C0 except tab and line feed, DEL, C1
@@ -52,7 +54,7 @@ def listed(names: Iterable[str], verb: str = "", limit: int = 6) -> str:
 def shortened(slots: SlotSet, limit: int = 6) -> str:
     """The first `limit` ranges, in the notation that operators use."""
     ranges = slots.ranges()
-    text = str(SlotSet.from_ranges(ranges[:limit]))
+    text = str(slots.from_ranges(ranges[:limit]))
     return text if len(ranges) <= limit else f"{text} and {count(len(ranges) - limit, 'more range')}"
 
 

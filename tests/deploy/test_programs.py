@@ -148,7 +148,12 @@ class TestNodeHealth:
 
     @pytest.mark.parametrize("password", ["", "pass word"])
     def test_a_replica_is_in_step_once_it_has_its_primarys_data(
-        self, tmp_path: Path, free_port: Callable[[], int], fork_node: Callable[..., Any], password: str
+        self,
+        tmp_path: Path,
+        free_port: Callable[[], int],
+        fork_node: Callable[..., Any],
+        password: str,
+        request: pytest.FixtureRequest,
     ) -> None:
         def health(port: int) -> tuple[int, str, str]:
             return finished(start(tmp_path, "node-health", "--in-step", str(port), SHOAL_PASSWORD=password))
@@ -156,11 +161,13 @@ class TestNodeHealth:
         def begin(port: int, *words: str) -> None:
             secrets = ["--requirepass", password, "--masterauth", password] if password else []
             with (tmp_path / f"{port}.log").open("wb") as log:
-                fork_node(
+                node = fork_node(
                     ["--port", str(port), "--save", "", *secrets, *words],
                     output=log.fileno(),
                     directory=tmp_path,
                 )
+            request.addfinalizer(node.wait)
+            request.addfinalizer(node.kill)
 
         primary, replica = free_port(), free_port()
         begin(replica, "--replicaof", f"127.0.0.1 {primary}")

@@ -136,7 +136,7 @@ def test_mistakes_are_told_before_anything_is_changed(made: Any) -> None:
         (("--from", "all", "--to", first, "--slots", "17000"), 2, "17000 slots cannot be moved"),
         (("--from", "all", "--to", replica, "--slots", "5"), 1, "is a replica and cannot take slots"),
         (("--from", f"{second},{second}", "--to", first, "--slots", "5"), 2, "named twice"),
-        (("--from", second, "--to", first, "--slot", "16383"), 1, "do not belong to the given sources"),
+        (("--from", second, "--to", first, "--slot", "16383"), 1, "does not belong to the given sources"),
         (("--from", "all", "--to", first, "--slots", "5"), 2, "Add --yes"),
     ]
     for words, status, text in refusals:

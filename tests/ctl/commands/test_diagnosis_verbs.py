@@ -186,7 +186,7 @@ def test_a_slot_on_its_way_is_told(made: Any, nodes: list[Redis], watching: Watc
     watching.until("1 slot open", f"127.0.0.1:{ports(made)[0]} → 127.0.0.1:{ports(made)[1]}: 100")
     assert "It is open" in made("explain", "--slot", "100")
     made("fix", "--yes")
-    watching.until("1 slot went from", ": 100")
+    watching.until("1 slot moved from", ": 100")
     assert watching.end() == 0
 
 

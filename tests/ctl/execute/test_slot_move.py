@@ -71,7 +71,7 @@ async def test_a_slot_of_a_third_node_is_not_touched(three: Any) -> None:
     third = next(m for m in snapshot.primaries if m.node_id not in (route.source_id, route.target_id))
     theirs = next(iter(third.line.slots))
     async with Fleet(Credentials()) as fleet:
-        with pytest.raises(CtlError, match=f"slots {theirs} are owned neither by"):
+        with pytest.raises(CtlError, match=f"slot {theirs} is owned neither by"):
             await Mover(fleet, nodes, Credentials(), guard=unlocked).move(route, [theirs])
 
 
@@ -138,7 +138,7 @@ async def test_the_guard_is_asked_before_anything_is_changed(three: Any) -> None
 async def test_a_map_that_does_not_come_is_named(three: Any) -> None:
     _, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
-        with pytest.raises(CtlError, match="does not know the new owner of slots 100 yet"):
+        with pytest.raises(CtlError, match="does not know the new owner of slot 100 yet"):
             await agreed(fleet, nodes, {100: "f" * 40}, timeout_s=0.1)
 
 

@@ -38,6 +38,6 @@ def test_one_open_slot_is_singular(clusters: Any) -> None:
 def test_a_slot_that_is_open_three_ways_is_for_fix(clusters: Any) -> None:
     a, b = clusters.node_id("a"), clusters.node_id("b")
     edit = {("a", "a"): {"migrating": {5: b}}, ("c", "c"): {"importing": {5: a}}}
-    with pytest.raises(PlanError, match="slots 5 are open between more than two") as caught:
+    with pytest.raises(PlanError, match="slot 5 is open between more than two") as caught:
         plan_leftover(clusters.build(*clusters.three_shards(), edit=edit))
     assert "fix" in caught.value.hint

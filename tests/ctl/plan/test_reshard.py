@@ -51,7 +51,9 @@ def test_what_cannot_be_is_refused_by_name(clusters: Any) -> None:
     assert "a replica and cannot take" in refusal(snapshot, ["all"], "7003", 5, None)
     assert "a replica and cannot give" in refusal(snapshot, ["7003"], "7000", 5, None)
     assert "no node 9999" in refusal(snapshot, ["all"], "9999", 5, None)
-    assert "do not belong to the given sources" in refusal(snapshot, ["7001"], "7000", None, SlotSet([16383]))
+    assert "does not belong to the given sources" in refusal(
+        snapshot, ["7001"], "7000", None, SlotSet([16383])
+    )
     [move] = plan_reshard(snapshot, ["7001"], "7000", None, SlotSet([5, 6000]))
     assert move.slots == SlotSet([6000]), "slot 5 is there already"
     assert plan_reshard(snapshot, [], "7000", None, SlotSet([5])) == ()
@@ -60,7 +62,7 @@ def test_what_cannot_be_is_refused_by_name(clusters: Any) -> None:
 def test_open_slots_are_finished_first(clusters: Any) -> None:
     open_slot = {("a", "a"): {"migrating": {77: clusters.node_id("b")}}}
     snapshot = clusters.build(*clusters.three_shards(), edit=open_slot)
-    with pytest.raises(PlanError, match=r"slots 77 are open at 10.0.0.1:7000") as caught:
+    with pytest.raises(PlanError, match=r"slot 77 is open at 10.0.0.1:7000") as caught:
         plan_reshard(snapshot, ["all"], "7000", 5, None)
     assert "ctl cluster resume" in caught.value.hint
     assert "fix" in caught.value.hint
