@@ -73,19 +73,23 @@ def info(call: Call, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Describes open connections."""
-    asked = Asked(call.session, acl, call.now_ms)
-    candidates, fits = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
     caller, now_ms, encoder = call.session, call.now_ms, call.reply
-    is_filtered = len(argv) > 2
+    if len(argv) == 2:
+        candidates, fits = list(clients.sessions.values()), None
+    else:
+        asked = Asked(caller, acl, now_ms)
+        candidates, fits = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
     if len(candidates) <= LISTED_AT_ONCE:
-        listed = list(filter(fits, candidates)) if is_filtered else candidates
+        listed = candidates if fits is None else list(filter(fits, candidates))
         return encoder.verbatim(client_lines(listed, now_ms, caller, argv))
-    own = client_line(caller, now_ms, argv) + b"\n" if fits(caller) else b""  # before it is blocked
+    own = (
+        client_line(caller, now_ms, argv) + b"\n" if fits is None or fits(caller) else b""
+    )  # not yet blocked
 
     def line(session: Session) -> bytes:
         if session is caller:
             return own
-        if session.id not in clients.sessions or (is_filtered and not fits(session)):
+        if session.id not in clients.sessions or (fits is not None and not fits(session)):
             return b""
         return client_line(session, now_ms) + b"\n"
 
