@@ -12,13 +12,16 @@ from ctl.errors import CtlError
 from ctl.execute.doctor import examination_of
 from ctl.execute.estimate import slot_stats
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.gather import gather
 from ctl.execute.hot_keys import track
-from ctl.execute.inspection import inspect
+from ctl.execute.inspection import inspection_of
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.hot_spots import LISTED, BusySlot, CostlyKey, SlotLoads, busiest_slots, costliest
 from ctl.snapshot import ClusterSnapshot, Member
 from node.resp.client import LinkError, ReplyError
 
+PATIENCE_S = 1.0
+"""Waiting longer for a silent node would leave the findings out of date when they matter most."""
 SAMPLED_KEYS = 500
 TRACKED_S = 1
 TRACKED_SHARE = 10
@@ -47,7 +50,9 @@ class CloserLooks:
         """Inspects the cluster of `snapshot`; None if that is not possible now."""
         addresses = [member.address for member in snapshot.members if member.address]
         try:
-            inspected = await inspect(self._fleet, addresses)
+            inspected = await inspection_of(
+                self._fleet, await gather(self._fleet, addresses, patience_s=PATIENCE_S)
+            )
             found = await examination_of(self._fleet, inspected, sample=SAMPLED_KEYS)
             loads = await self._loads_of(found)
             tracked = await self._tracked(found)

@@ -101,9 +101,13 @@ def _named(table: Table, names: list[bytes]) -> list[Command]:
 
 
 def _distribution(call: Call, each: Command) -> bytes:
-    cumulated = [(number(us), number(count)) for us, count in each.counts.histogram_us()]
-    return call.reply.map(
-        [(bulk(b"calls"), number(each.counts.calls)), (bulk(b"histogram_usec"), call.reply.map(cumulated))]
+    """Encoded in one step, since dashboards ask every second."""
+    buckets, map_head = each.counts.histogram_us(), call.reply.map_head
+    return b"%b$5\r\ncalls\r\n:%d\r\n$14\r\nhistogram_usec\r\n%b%b" % (
+        map_head(2),
+        each.counts.calls,
+        map_head(len(buckets)),
+        b"".join([b":%d\r\n:%d\r\n" % bucket for bucket in buckets]),
     )
 
 

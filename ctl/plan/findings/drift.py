@@ -19,7 +19,8 @@ OWN = re.compile(
     r"""(tls-)?port | bind | bind-source-addr | cluster-port | unixsocket.* | dir | dbfilename | logfile
     | pidfile | cluster-config-file | append(file|dir)name | cluster-announce-.* | (replica|slave)-announce-.*
     | replicaof | slaveof | primary-?of | availability-zone | syslog-ident | aclfile | proc-title-template
-    | .*_?cpulist | (replica|slave)-priority | tls-.*-file | oom-score-adj.* | loadmodule""",
+    | .*_?cpulist | (replica|slave)-priority | tls-.*-file | oom-score-adj.* | loadmodule
+    | metrics-(port|bind)""",
     re.VERBOSE,
 )
 SECRET = re.compile(r"requirepass|masterauth|primaryauth|.*-file-pass|.*password.*")
@@ -73,7 +74,9 @@ def _differs(directive: str, values: Mapping[Member, str | None]) -> Finding:
         for member in odd:
             by_value.setdefault(values[member], []).append(member)
         parts = [f"{_shown(value)} on {names(members)}" for value, members in by_value.items()]
-        what = f"{directive} is {_shown(common)} on most nodes, but {', '.join(parts)}"
+        same = [member for member in values if member not in odd]
+        where = "most nodes" if len(same) > len(odd) else names(same)
+        what = f"{directive} is {_shown(common)} on {where}, but {', '.join(parts)}"
     grave = bool(GRAVE.fullmatch(directive))
     return Finding(
         "warning" if grave else "info",

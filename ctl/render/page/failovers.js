@@ -9,6 +9,7 @@ export function showFailovers(list, failovers) {
 }
 
 function failover({ node, at_s, took_ms, phases }) {
+  const start = phases[0].name === "asked for" ? "the request" : "the failure was noticed";
   const whole = Math.max(1, phases.at(-1).ms);
   const line = make("span", { class: "line", "aria-hidden": "true" });
   for (const phase of phases) {
@@ -22,8 +23,8 @@ function failover({ node, at_s, took_ms, phases }) {
   return make(
     "li",
     {},
-    make("p", {}, make("time", {}, clock(at_s)), ` ${node} was promoted, ${millis(took_ms)} after the failure was noticed`),
+    make("p", {}, make("time", {}, clock(at_s)), ` ${node} was promoted, ${millis(took_ms)} after ${start}`),
     line,
-    make("ol", { class: "plain phases", "aria-label": "Milliseconds after the failure was noticed" }, ...told),
+    make("ol", { class: "plain phases", "aria-label": `Milliseconds after ${start}` }, ...told),
   );
 }

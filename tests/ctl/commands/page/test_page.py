@@ -52,6 +52,9 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     ctl("start")
     browser.until(f"{STATE} === 'ok good'")
     assert ctl("status").startswith("cluster ok · ")
+    assert "after the request" not in browser.run("return document.querySelector('#failovers').textContent")
+    ctl("failover", str(victim.port), "--yes")
+    browser.until("document.querySelector('#failovers li').textContent.includes('after the request')")
 
 
 def test_what_to_type_for_a_dead_node_is_in_sight(

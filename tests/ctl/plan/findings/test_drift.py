@@ -28,10 +28,17 @@ def test_a_directive_that_matters_is_a_warning_with_both_values(clusters: Any) -
 
 
 @pytest.mark.parametrize(
-    "directive", ["port", "dir", "bind", "cluster-announce-ip", "replica-announce-port", "pidfile"]
+    "directive",
+    ["port", "dir", "bind", "cluster-announce-ip", "replica-announce-port", "pidfile", "metrics-port"],
 )
 def test_a_nodes_own_directives_may_differ(clusters: Any, directive: str) -> None:
     assert list(drift.config_drift(configured(clusters, a={directive: "1"}, b={directive: "2"}))) == []
+
+
+def test_without_a_majority_every_node_is_named(clusters: Any) -> None:
+    [found] = drift.config_drift(configured(clusters, a={"hz": "1"}, b={"hz": "2"}, c={"hz": "3"}))
+    assert "most nodes" not in found.text
+    assert all(f"{nth} on 10.0.0.{nth}:" in found.text for nth in (1, 2, 3))
 
 
 def test_passwords_are_never_shown(clusters: Any) -> None:
