@@ -262,3 +262,10 @@ def test_listening_moves_with_config_set(shoal_node, free_port):
     node.port = port
     assert node.connect().call("PING") == b"PONG"
     assert client.call("PING") == b"PONG"
+
+
+@pytest.mark.parametrize("name", [b"SORT\x7fRO", b"sort\x7fro", b"\xd3ORT_RO"])
+def test_only_letters_of_a_name_have_a_case(shared_node, name):
+    client = shared_node.connect()
+    assert client.call(b"sOrT_rO", "missing") == []
+    assert str(client.call(name, "missing")).startswith("ERR unknown command")

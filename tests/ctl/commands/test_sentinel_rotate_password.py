@@ -192,3 +192,13 @@ def test_mistakes_are_told_at_once_and_a_plan_can_wait(watched: Any, free_run: C
     assert takes(sentinels[0], NEW)
     assert not takes(servers[0], OLD)
     assert "already has this password everywhere" in watched("rotate-password", **given)
+
+
+def test_the_sentinels_password_can_be_given_alone(watched: Any, free_run: Callable[[int], int]) -> None:
+    """Somebody changed it by hand; ctl still knows that of the servers."""
+    _, sentinels = create(watched, free_run)
+    for port in sentinels:
+        with Redis("127.0.0.1", port, password=OLD) as sentinel:
+            sentinel.execute_command("ACL", "SETUSER", "default", "resetpass", f">{NEW}")
+    assert "WRONGPASS" in watched("status", status=3)
+    assert "WRONGPASS" not in watched("status", "--sentinel-password", NEW)
