@@ -82,9 +82,8 @@ def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: li
     if len(candidates) <= LISTED_AT_ONCE:
         listed = candidates if fits is None else list(filter(fits, candidates))
         return encoder.verbatim(client_lines(listed, now_ms, caller, argv))
-    own = (
-        client_line(caller, now_ms, argv) + b"\n" if fits is None or fits(caller) else b""
-    )  # not yet blocked
+    # The caller's own line is built now, before it is blocked.
+    own = client_line(caller, now_ms, argv) + b"\n" if fits is None or fits(caller) else b""
 
     def line(session: Session) -> bytes:
         if session is caller:

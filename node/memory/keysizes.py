@@ -2,8 +2,8 @@
 
 Redis 8 updates the counts whenever a key changes. We count only on request: all keys are scanned, for one
 time slice per turn, and the requesting client is blocked until the scan ends. So writes pay nothing and no
-other client waits. Each slot is counted at a single moment, but slots are counted one after another, so a
-key that changes during the scan may be counted in its old or its new state.
+other client waits. The scan advances a few buckets at a time, so a key that changes during the scan may be
+counted in its old or its new state.
 
 Source: https://redis.io/commands/info/, "keysizes".
 """

@@ -186,7 +186,7 @@ class MemoryWatch:
         return self._program.private_bytes + self._scripts_bytes()
 
     def most_bytes(self) -> int:
-        """An upper bound of `used_bytes`, ten times cheaper than a look."""
+        """An upper bound of `used_bytes`, cheaper than a look."""
         return private_bytes() + _UNTOUCHED_BYTES - self._program.used_bytes - self._scripts_bytes()
 
     def sample(self) -> None:
