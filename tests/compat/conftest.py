@@ -30,15 +30,15 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-import hiredis
 import pytest
 
 from programs import program
+from random_commands import shown, shrink
 from recorded import recorded_commands
 from waiting import wait_until
+from wire import SETTLED, SETTLED_REPLY, Wire, replies_in
 
 START_DEADLINE_S = 20.0
-REPLY_DEADLINE_S = 20.0
 CLOCKS_APART = 2000
 MARKS = "~*=-"
 IO_THREADS = ["--io-threads", "3", "--events-per-io-thread", "0"]
@@ -97,85 +97,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         columns = max(shutil.get_terminal_size().columns // width, 1)
         for start in range(0, len(cells), columns):
             write("".join(cell.ljust(width) for cell in cells[start : start + columns]).rstrip())
-
-
-def reply_end(data: bytes, start: int) -> int | None:
-    """Where the reply that begins at `start` ends; None when it is not complete."""
-    line_end = data.find(b"\r\n", start)
-    if line_end < 0:
-        return None
-    kind, rest, at = data[start : start + 1], data[start + 1 : line_end], line_end + 2
-    if kind in b"$=!":
-        end = at if rest == b"-1" else at + int(rest) + 2
-        return end if end <= len(data) else None
-    count = max(int(rest), 0) * (2 if kind == b"%" else 1) if kind in b"*%~>" else 0
-    end: int | None = at
-    for _ in range(count):
-        end = reply_end(data, end)
-        if end is None:
-            return None
-    return end
-
-
-def replies_in(data: bytes) -> Iterator[bytes]:
-    """The replies of which `data` consists."""
-    start = 0
-    while start < len(data):
-        end = reply_end(data, start)
-        assert end is not None, data[start:]
-        yield data[start:end]
-        start = end
-
-
-SETTLED = b"settled"
-_SETTLED_REPLY = b"$7\r\nsettled\r\n"
-
-
-class Wire:
-    """A client that keeps replies as they came."""
-
-    def __init__(self, port: int, log: Path, counts: Counts | None) -> None:
-        self._port = port
-        self._log = log
-        self._counts = counts
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=REPLY_DEADLINE_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._data = b""
-
-    def again(self) -> Wire:
-        """Another client of the same server; the caller closes its socket."""
-        return Wire(self._port, self._log, self._counts)
-
-    def send(self, requests: Iterable[list[bytes]]) -> None:
-        if self._counts is not None:
-            requests = list(requests)
-            for words in requests:
-                self._counts.add(words)
-        self.socket.sendall(b"".join([hiredis.pack_command(tuple(words)) for words in requests]))
-
-    def receive(self) -> bytes:
-        """The next reply."""
-        while (end := reply_end(self._data, 0) if self._data else None) is None:
-            self._receive_more()
-        reply, self._data = self._data[:end], self._data[end:]
-        return reply
-
-    def receive_until_settled(self) -> bytes:
-        """All replies before that to `PING settled`, which was sent last."""
-        while not self._data.endswith(_SETTLED_REPLY):
-            self._receive_more()
-        replies, self._data = self._data.removesuffix(_SETTLED_REPLY), b""
-        return replies
-
-    def _receive_more(self) -> None:
-        data = self.socket.recv(1 << 20)
-        if not data:
-            pytest.fail(f"the server closed the connection, sent {self._data!r}\n{self._log.read_text()}")
-        self._data += data
-
-    def call(self, *words: bytes) -> bytes:
-        self.send([list(words)])
-        return self.receive()
 
 
 def parse_script(text: str) -> list[Request]:
@@ -245,7 +166,7 @@ class Pair:
         sent = [*(words for _, words in requests), [b"PING", SETTLED]]
         self.ours.send(sent)
         self.theirs.send(sent)
-        all_ours, all_theirs = self.ours.receive_until_settled(), self.theirs.receive_until_settled()
+        all_ours, all_theirs = (wire.receive_until(SETTLED_REPLY) for wire in (self.ours, self.theirs))
         if all_ours == all_theirs:
             return None
         replies = zip(requests, replies_in(all_ours), replies_in(all_theirs), strict=True)
@@ -264,32 +185,13 @@ class Pair:
 
             requests = make(seed)
             if (first := differs(requests)) is not None:
-                shown = differs(shortest(requests, differs)) or f"{first}\n(it did not come again)"
-                pytest.fail(f"seed {seed}, RESP{protocol}:\n{shown}", pytrace=False)
-
-
-def shortest(requests: list[Request], differs: Callable[[list[Request]], str | None]) -> list[Request]:
-    """The requests without those that the difference does not need."""
-    chunk = len(requests)
-    while chunk:
-        start = 0
-        while start < len(requests):
-            fewer = requests[:start] + requests[start + chunk :]
-            if differs(fewer) is not None:
-                requests = fewer
-            else:
-                start += chunk
-        chunk //= 2
-    return requests
+                report = differs(shrink(requests, differs)) or f"{first}\n(it did not come again)"
+                pytest.fail(f"seed {seed}, RESP{protocol}:\n{report}", pytrace=False)
 
 
 def _report(requests: list[Request], ours: bytes, theirs: bytes) -> str:
-    lines = [b" ".join(map(_shown, words)).decode() for _, words in requests[-12:]]
+    lines = [shown(words) for _, words in requests[-12:]]
     return "\n".join([*lines, f"  ours:   {ours!r}", f"  theirs: {theirs!r}"])
-
-
-def _shown(word: bytes) -> bytes:
-    return word if re.fullmatch(rb"[!-~]+", word) else repr(word).encode()
 
 
 def _wait_accepting(port: int, process: subprocess.Popen[bytes], log: Path) -> None:
@@ -342,7 +244,7 @@ def pair(request: pytest.FixtureRequest, server: StartOnce) -> Iterator[Pair]:
     mark = request.node.get_closest_marker("judge")
     judge = server(mark.args[0] if mark else REDIS)
     ours = server(OURS)
-    wires = [Wire(ours.port, ours.log, _COUNTS), Wire(judge.port, judge.log, None)]
+    wires = [Wire(ours.port, ours.log, _COUNTS.add), Wire(judge.port, judge.log)]
     yield Pair(*wires)
     for wire in wires:
         wire.socket.close()

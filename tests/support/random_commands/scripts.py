@@ -1,0 +1,49 @@
+"""Scripts that run a generated request, whose arguments they get in ARGV."""
+
+from __future__ import annotations
+
+from hashlib import sha1
+
+from random_commands.values import Values
+
+_SCRIPTS = (
+    b"return redis.call(unpack(ARGV))",
+    b"return redis.pcall(unpack(ARGV))",
+    b"redis.setresp(3) return redis.pcall(unpack(ARGV))",
+    b"#!lua\nreturn redis.pcall(unpack(ARGV))",
+)
+_DIGESTS = tuple(sha1(script).hexdigest().encode() for script in _SCRIPTS)
+_LIBRARY = b"""#!lua name=random
+local function run(keys, argv) return redis.pcall(unpack(argv)) end
+redis.register_function('run', run)
+redis.register_function{function_name='read', callback=run, flags={'no-writes'}}"""
+_CALLS = (
+    *[(b"EVAL", script) for script in _SCRIPTS] * 2,
+    *[(b"EVALSHA", digest) for digest in _DIGESTS] * 2,
+    *[(b"FCALL", b"run")] * 3,
+    (b"EVAL_RO", _SCRIPTS[1]),
+    (b"EVALSHA_RO", _DIGESTS[1]),
+    (b"FCALL_RO", b"read"),
+)
+_CALLERS = frozenset(name for name, _ in _CALLS)
+_HEAD = 4
+
+LOADING = [[b"FUNCTION", b"LOAD", b"REPLACE", _LIBRARY], *([b"SCRIPT", b"LOAD", each] for each in _SCRIPTS)]
+"""The requests that EVALSHA and FCALL need first."""
+
+_DUMP_AND_RESTORE = b"""local payload = redis.call('DUMP', KEYS[1])
+return payload and redis.call('RESTORE', KEYS[2], 0, payload, 'REPLACE')"""
+
+
+def in_script(values: Values, request: list[bytes]) -> list[bytes]:
+    return [*values.pick(_CALLS), b"1", values.key(), *request]
+
+
+def dump_and_restore(values: Values) -> list[bytes]:
+    """The generator sees no replies, so a script passes DUMP's payload to RESTORE."""
+    return [b"EVAL", _DUMP_AND_RESTORE, b"2", values.key(), values.key()]
+
+
+def unwrapped(request: list[bytes]) -> list[bytes]:
+    """The request that a script of `in_script` runs; any other request as it is."""
+    return request[_HEAD:] if request[0] in _CALLERS and request[2] == b"1" else request

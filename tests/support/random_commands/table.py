@@ -1,0 +1,76 @@
+"""The command table as the generator sees it: which commands work on which family of keys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cache, partial
+from typing import NamedTuple
+
+from node.commands import load_all
+from node.registry.spec import BLOCKING, DECLARED
+from node.registry.syntax import Argument
+from node.registry.syntaxes import arguments_of
+from random_commands.grammar import Writer, compile_arguments
+from random_commands.sources import source_of
+
+FAMILIES = {
+    "string": "set", "bitmap": "setbit", "hyperloglog": "pfadd", "list": "rpush", "set": "sadd",
+    "hash": "hset", "sorted-set": "zadd", "geo": "geoadd", "stream": "xadd", "array": "armset",
+    "module": "vadd",
+}  # fmt: skip
+"""The groups of commands that have keys of their own, each with the command that fills a key."""
+GENERIC = "generic"
+SERVER = "server"
+_MOVED = {
+    GENERIC: "dbsize echo flushall flushdb memory|usage ping restore-asking select swapdb unwatch watch",
+    SERVER: "migrate object|help pfselftest wait waitaof xgroup|help xinfo|help",
+}
+
+ONLY_VALKEY = {
+    "delifeq": (),
+    "geosearch": ("polygon",),
+    "geosearchstore": ("polygon",),
+    "hsetex": ("key-condition",),
+    "zscan": ("noscores",),
+}
+"""Data commands that Redis lacks, or their arguments that it lacks."""
+
+
+class Command(NamedTuple):
+    """`group` is a family, GENERIC for other commands on data, or SERVER."""
+
+    title: str
+    name: list[bytes]
+    group: str
+    is_blocking: bool
+    write_arguments: Writer
+
+
+def _without(arguments: Sequence[Argument], names: Sequence[str]) -> Iterator[Argument]:
+    for argument in arguments:
+        if argument.name not in names:
+            yield argument._replace(parts=tuple(_without(argument.parts, names)))
+
+
+def _group(title: str, declared: str) -> str:
+    for group, titles in _MOVED.items():
+        if title in titles.split():
+            return group
+    return declared if declared in FAMILIES or declared == GENERIC else SERVER
+
+
+@cache
+def commands(with_valkey: bool) -> dict[str, Command]:
+    """By lower-case title, `container|subcommand` for a subcommand."""
+    load_all()
+    found = {}
+    for spec in DECLARED:
+        title = spec.name.decode().lower()
+        left_out = None if with_valkey else ONLY_VALKEY.get(title)
+        if spec.handler is None or spec.module or left_out == ():
+            continue
+        arguments = list(_without(arguments_of(title), left_out or ()))
+        writer = compile_arguments(arguments, partial(source_of, title))
+        group = _group(title, spec.group)
+        found[title] = Command(title, spec.name.split(b"|"), group, bool(spec.flags & BLOCKING), writer)
+    return dict(sorted(found.items()))
