@@ -60,7 +60,7 @@ cdef bytes _message(Plane plane, bytes head, bytes pattern):
 
 cdef int _deliver(Plane plane, dict audience, bytes array) except -1:
     cdef bytes pushed = None
-    for session in list(audience):  # a slow subscriber is closed and removed during the loop
+    for session in audience:
         if read(session, _speaks) != <PyObject*> _resp3:
             push(plane, session, array)
         else:

@@ -42,7 +42,6 @@ PORTION = 64
 LONG_MESSAGE_BYTES = 16 * 1024
 _READING = select.EPOLLIN
 _NOT_READING = select.EPOLLRDHUP
-_CLOSED = (ConnectionResetError, BrokenPipeError, TimeoutError, ConnectionAbortedError)
 
 
 class Socket(Protocol):
@@ -91,6 +90,7 @@ class Connection:
         "_mask",
         "_on_sent",
         "_out",
+        "_overflowed",
         "_paced",
         "_queued",
         "_read_bytes",
@@ -130,6 +130,7 @@ class Connection:
         self._queued = False  # whether the reactor knows that there is output
         self._waiting: list[Request] = []
         self._closing = False  # close once the output is sent
+        self._overflowed = False  # a message exceeded the output limit: see `push`
         self._soft_since_ms = 0
         # An incomplete request, or a long transaction, buffered by the compiled data plane.
         self.partial: bytes | bytearray | None = None
@@ -161,7 +162,7 @@ class Connection:
                 data, self.partial = bytes(self.partial), None
                 self.feed(data)
             return
-        except _CLOSED as broken:
+        except OSError as broken:
             self.fail(str(broken))
             return
         if not data:
@@ -175,7 +176,7 @@ class Connection:
             size = word.receive(self.fd)
         except BlockingIOError:
             return
-        except _CLOSED as broken:
+        except OSError as broken:
             self.fail(str(broken))
             return
         if not size:
@@ -344,7 +345,7 @@ class Connection:
             sent = self.socket.send(data, *flags)
         except BlockingIOError:
             return 0
-        except _CLOSED as broken:
+        except OSError as broken:
             self.fail(str(broken))
             return -1
         self._stats.writes_processed += 1
@@ -396,20 +397,23 @@ class Connection:
 
     def check_output_limit(self) -> None:
         """Also called by the cron, because a client that never reads causes no event."""
+        if self._is_over_output_limit():
+            self._over_output_limit()
+
+    def _is_over_output_limit(self) -> bool:
         size = self.output_bytes()
         if not size:
             self._soft_since_ms = 0
-            return
+            return False
         limit = self._host.output_limit(self.session)
         if limit.hard_bytes and size > limit.hard_bytes:
-            self._over_output_limit()
-        elif limit.soft_bytes and size > limit.soft_bytes:
-            now_ms = self._host.now_ms()
-            self._soft_since_ms = self._soft_since_ms or now_ms
-            if now_ms - self._soft_since_ms > limit.soft_seconds * 1000:
-                self._over_output_limit()
-        else:
+            return True
+        if not limit.soft_bytes or size <= limit.soft_bytes:
             self._soft_since_ms = 0
+            return False
+        now_ms = self._host.now_ms()
+        self._soft_since_ms = self._soft_since_ms or now_ms
+        return now_ms - self._soft_since_ms > limit.soft_seconds * 1000
 
     def is_within_output_limit(self) -> bool:
         """Whether the client may continue. A slow reader is closed before its replies fill memory."""
@@ -485,7 +489,8 @@ class Connection:
         self.careful = True
 
     def push(self, data: bytes) -> None:
-        if self.fd < 0:
+        """Never closes the connection, because the caller is looping over clients: `go_on` does it."""
+        if self.fd < 0 or self._overflowed:
             return
         if self._writes and self._writes[-1] == len(self._out):
             self._writes[-1] += 1  # the reply is still to come
@@ -493,8 +498,9 @@ class Connection:
         if not self._queued:
             self._queued = True
             self._host.has_pushes(self)
-        if len(data) > LONG_MESSAGE_BYTES:
-            self.check_output_limit()
+        if len(data) > LONG_MESSAGE_BYTES and self._is_over_output_limit():
+            self._overflowed = True
+            self._host.may_go_on(self)
 
     def close(self, after_output: bool) -> None:
         self.session.closing = True
@@ -513,6 +519,8 @@ class Connection:
 
     def go_on(self) -> None:
         """Serves the input that waited while the session was blocked. Called when no command is running."""
+        if self._overflowed and self.fd >= 0:
+            self._over_output_limit()
         if self.fd < 0 or self._closing or self.session.blocked is not None:
             return
         waiting, self._waiting = self._waiting, []
