@@ -323,7 +323,9 @@ class Dispatcher:
             self.end_unit(session, denied)
 
     def begin_unit(self, session: Session) -> bool:
-        assert not self._changes.log, "what was before it is applied"
+        """The log may hold an expiry, found by a blocking command that the data plane gave up. That command
+        runs next, and applies it.
+        """
         session.is_plain = False
         denied, session.deny_blocking = session.deny_blocking, True
         self._after.begin_unit()
