@@ -17,6 +17,7 @@ import h11
 import trio
 
 from ctl.errors import CtlError
+from node.resp.accepting import serve_listeners
 
 IDLE_S = 60.0
 WRITE_S = 20.0
@@ -75,7 +76,7 @@ async def serve(
 ) -> None:
     """Serves until cancelled."""
     room = trio.CapacityLimiter(CONNECTIONS_MAX)
-    await trio.serve_listeners(partial(_connected, handler, tls, room), listeners)
+    await serve_listeners(partial(_connected, handler, tls, room), listeners)
 
 
 async def _connected(

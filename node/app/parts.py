@@ -23,7 +23,7 @@ from node.app.wire_replication import make_replication
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.guards import Guard, Guards
-from node.base.timers import Timers
+from node.base.timers import Timer, Timers
 from node.clients.blocking import Blocking
 from node.clients.long_replies import LongReplies
 from node.clients.notifications import Notifications
@@ -155,6 +155,9 @@ class Parts:
         run = self.scripting.runs.current
         return run is not None and run.session is session
 
+    def _after_ms(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
+        return self.timers.at(self.clock.update() + delay_ms, callback)
+
     def _role_letter(self) -> str:
         if self.as_sentinel:
             return "X"
@@ -177,7 +180,7 @@ class Parts:
         self.disposal = Disposal()
         self.reactor = Reactor(self.clock)
         self.timers = Timers(self.clock, self.reactor.settle)
-        self.faults = Faults(lambda ms, heal: self.timers.at(self.clock.update() + ms, heal))
+        self.faults = Faults(self._after_ms)
         self.identity = Identity(config, self.is_replica, as_sentinel=self.as_sentinel)
         self.tls = Tls(config, self.log)
 
@@ -426,6 +429,7 @@ class Parts:
             self.acl,
             self.tls,
             self.replication.primary.confirmation.hold,
+            self._after_ms,
         )
 
     def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:

@@ -25,6 +25,7 @@ from gossip import wire
 from gossip.errors import WireError
 from gossip.member import LinkId
 from gossip.messages import Message
+from node.resp.accepting import ACCEPT_PAUSE_MS
 from node.tls.socket import TlsSocket
 
 READ_BYTES = 64 * 1024
@@ -190,8 +191,9 @@ class Bus:
                 peer, address = listener.accept()
             except OSError as failed:
                 self._may_accept.release()
-                if failed.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
-                    await trio.sleep(0.1)
+                if not isinstance(failed, BlockingIOError):
+                    self._note("accepting a cluster node's connection", failed.strerror or str(failed))
+                    await trio.sleep(ACCEPT_PAUSE_MS / 1000)
                 continue
             peer.setblocking(False)
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

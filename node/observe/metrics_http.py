@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterator
 
 import trio
 
+from node.resp.accepting import serve_listeners
+
 TIMEOUT_S = 5.0
 REQUEST_BYTES = 8192
 CLIENTS_MAX = 16
@@ -43,7 +45,7 @@ async def serve_metrics(sockets: list[socket.socket], pieces: Callable[[], Itera
     for each in sockets:
         each.setblocking(False)
         listeners.append(trio.SocketListener(trio.socket.from_stdlib_socket(each)))
-    await trio.serve_listeners(serve, listeners)
+    await serve_listeners(serve, listeners)
 
 
 async def _answer(stream: trio.SocketStream, pieces: Callable[[], Iterator[str]]) -> None:

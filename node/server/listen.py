@@ -7,12 +7,18 @@ from __future__ import annotations
 
 import errno
 import grp
+import math
 import os
+import select
 import socket
 import stat
+import time
 from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
 
 from node.compiled.accepting import Entrance, accept
+from node.resp.accepting import ACCEPT_PAUSE_MS
 
 AT_MAX_CLIENTS = b"-ERR max number of clients reached\r\n"
 PROTECTED = (
@@ -34,6 +40,7 @@ _NO_SUCH_ADDRESS = frozenset(
     )
 )
 _OUT_OF_DESCRIPTORS = frozenset((errno.EMFILE, errno.ENFILE))
+_WARNING_PERIOD_S = 1.0
 _KEEPIDLE_MAX_S = 32767  # the maximum on Linux
 _NOT_BLOCKING = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
 
@@ -131,12 +138,20 @@ def _group_id(name: str) -> int:
         raise OSError(errno.EINVAL, f"there is no group '{name}'") from None
 
 
+class ListenerDeps(NamedTuple):
+    """What a listener needs of the rest of the node."""
+
+    warn: Callable[[str], None]
+    watch: Callable[[int, int], None]  # sets the events that the reactor waits for on a descriptor
+    after: Callable[[int, Callable[[], None]], object]  # schedules a callback after a delay in milliseconds
+
+
 class Listener:
     """A listening socket as the reactor sees it; `accepted` gets each connection that `entrance` does not.
 
     `accepts_per_turn` limits the connections accepted in one turn. One descriptor is held in reserve. When
     the process runs out, it is used to accept and close a connection that would otherwise keep the listener
-    ready and the loop busy.
+    ready and the loop busy. After any other error the listener pauses: see node.resp.accepting.
     """
 
     def __init__(
@@ -144,7 +159,7 @@ class Listener:
         listener: socket.socket,
         accepted: Accepted,
         accepts_per_turn: Callable[[], int],
-        warn: Callable[[str], None],
+        deps: ListenerDeps,
         entrance: Entrance | None = None,
     ) -> None:
         self.socket = listener
@@ -153,35 +168,58 @@ class Listener:
         self._entrance = entrance
         self._accepted = accepted
         self._accepts_per_turn = accepts_per_turn
-        self._warn = warn
-        self._reserve = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
+        self._deps = deps
+        self._warned_s = -math.inf
+        self._reserve: int | None = None
+        self._take_reserve()
 
     def close(self) -> None:
         self.socket.close()
-        os.close(self._reserve)
+        self._release_reserve()
 
     def readable(self) -> bool:
         """Accepts new connections. They leave nothing to settle."""
         try:
             accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._entrance, self._take)
         except OSError as failed:
-            if failed.errno not in _OUT_OF_DESCRIPTORS:
-                raise
-            self._warn(f"Accepting client connection: {failed.strerror}")
-            self._turn_away()
+            if time.monotonic() - self._warned_s >= _WARNING_PERIOD_S:
+                self._warned_s = time.monotonic()
+                self._deps.warn(f"Accepting client connection: {failed.strerror}")
+            if failed.errno not in _OUT_OF_DESCRIPTORS or not self._turn_away():
+                self._pause()
         return True
 
     def _take(self, descriptor: int, address: bytes, local_address: bytes) -> None:
         client = socket.socket(self._family, _NOT_BLOCKING, 0, descriptor)
         self._accepted(client, address.decode(), local_address.decode())
 
-    def _turn_away(self) -> None:
-        os.close(self._reserve)
+    def _turn_away(self) -> bool:
+        """Accepts and closes the next connection; False if even that fails."""
+        self._release_reserve()
         try:
             self.socket.accept()[0].close()
-        except OSError as failed:
-            self._warn(f"Rejecting a client connection: {failed.strerror}")
-        self._reserve = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
+        except OSError:
+            return False
+        finally:
+            self._take_reserve()
+        return True
+
+    def _take_reserve(self) -> None:
+        with suppress(OSError):  # another process or thread took the descriptor; `_turn_away` tries again
+            self._reserve = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
+
+    def _release_reserve(self) -> None:
+        if self._reserve is not None:
+            os.close(self._reserve)
+            self._reserve = None
+
+    def _pause(self) -> None:
+        self._deps.watch(self.socket.fileno(), 0)
+        self._deps.after(ACCEPT_PAUSE_MS, self._resume)
+
+    def _resume(self) -> None:
+        if self.socket.fileno() >= 0:
+            self._deps.watch(self.socket.fileno(), select.EPOLLIN)
 
     def writable(self) -> None:
         raise AssertionError("a listening socket is never writable")

@@ -80,8 +80,8 @@ class Reactor:
         self.before_flush: list[Callable[[], None]] = []
 
     def add(self, fd: int, source: Source) -> None:
-        self.sources[fd] = source
         self._epoll.register(fd, select.EPOLLIN)
+        self.sources[fd] = source
 
     def fileno(self) -> int:
         return self._epoll.fileno()

@@ -31,6 +31,7 @@ from node.server.listen import (
     AT_MAX_CLIENTS,
     PROTECTED,
     Listener,
+    ListenerDeps,
     ListenError,
     unix_listener,
 )
@@ -69,6 +70,7 @@ class Server:
         acl: Acl,
         tls: Tls,
         hold: Callable[[HeldReplies], None],
+        after: Callable[[int, Callable[[], None]], object],
     ) -> None:
         self._config = config
         self._log = log
@@ -86,9 +88,10 @@ class Server:
         acl.on_change.append(entrance.forget)
         per_turn = directives.MAX_NEW_CONNECTIONS_PER_CYCLE
         tls_per_turn = directives.MAX_NEW_TLS_CONNECTIONS_PER_CYCLE
+        deps = self._listener_deps = ListenerDeps(log.warning, reactor.modify, after)
         self._ports = (
-            TcpPort(directives.PORT, per_turn, config, log, reactor, self._accepted, entrance),
-            TcpPort(directives.TLS_PORT, tls_per_turn, config, log, reactor, self._accepted_tls),
+            TcpPort(directives.PORT, per_turn, config, deps, reactor, self._accepted, entrance),
+            TcpPort(directives.TLS_PORT, tls_per_turn, config, deps, reactor, self._accepted_tls),
         )
         self._handshakes: set[Handshake] = set()
         self._unix: list[Listener] = []
@@ -121,7 +124,7 @@ class Server:
             listener,
             self._accepted,
             lambda: config[directives.MAX_NEW_CONNECTIONS_PER_CYCLE],
-            self._log.warning,
+            self._listener_deps,
             self._entrance,
         )
         self._reactor.add(listener.fileno(), served)
@@ -206,8 +209,8 @@ class Server:
         """Creates and registers a connection for a socket."""
         connection = self._new(client, next(self._clients.next_ids), address.encode(), local_address.encode())
         connection.session.over_tls = over_tls
-        self._clients.add(connection.session)
         self._reactor.add(client.fileno(), connection)
+        self._clients.add(connection.session)
         return connection
 
     def _new(self, client: Socket | None, number: int, address: bytes, local_address: bytes) -> Connection:

@@ -13,8 +13,7 @@ from node.compiled.accepting import Entrance
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
-from node.observe.log import Log
-from node.server.listen import Accepted, Listener, ListenError, set_tcp_options, tcp_listeners
+from node.server.listen import Accepted, Listener, ListenerDeps, ListenError, set_tcp_options, tcp_listeners
 from node.server.reactor import Reactor
 from node.tls.socket import TlsSocket
 
@@ -29,7 +28,7 @@ class TcpPort:
         port: Directive[int],
         accepts_per_turn: Directive[int],
         config: Config,
-        log: Log,
+        deps: ListenerDeps,
         reactor: Reactor,
         accepted: Accepted,
         entrance: Entrance | None = None,
@@ -37,7 +36,7 @@ class TcpPort:
         self._port = port
         self._accepts_per_turn = accepts_per_turn
         self._config = config
-        self._log = log
+        self._deps = deps
         self._reactor = reactor
         self._accepted = accepted
         self._entrance = entrance
@@ -66,7 +65,7 @@ class TcpPort:
             for each in tcp_listeners(addresses, port, config[directives.TCP_BACKLOG]):
                 set_tcp_options(each, config[directives.TCP_KEEPALIVE])
                 listener = Listener(
-                    each, self._accepted, lambda: config[per_turn], self._log.warning, self._entrance
+                    each, self._accepted, lambda: config[per_turn], self._deps, self._entrance
                 )
                 self._listeners.append(listener)
                 self._reactor.add(each.fileno(), listener)
@@ -83,7 +82,7 @@ class TcpPort:
         try:
             self.open()
         except ListenError as failed:
-            self._log.warning(str(failed))
+            self._deps.warn(str(failed))
             self._listen(*before)
             if before[1] != self._config[self._port]:
                 raise ConfigError("Unable to listen on this port. Check server logs.") from None

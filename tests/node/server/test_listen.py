@@ -7,7 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from node.server.listen import Listener, ListenError, set_tcp_options, tcp_listeners, unix_listener
+from node.server.listen import (
+    Listener,
+    ListenerDeps,
+    ListenError,
+    set_tcp_options,
+    tcp_listeners,
+    unix_listener,
+)
 
 
 def test_the_socket_of_a_process_that_died_is_replaced(tmp_path: Path) -> None:
@@ -43,7 +50,9 @@ def test_a_file_that_is_no_socket_is_left_alone(tmp_path: Path) -> None:
 
 def _accept_one(listener: socket.socket) -> tuple[socket.socket, str, str]:
     accepted: list[tuple[socket.socket, str, str]] = []
-    source = Listener(listener, lambda *told: accepted.append(told), lambda: 5, pytest.fail)
+    source = Listener(
+        listener, lambda *told: accepted.append(told), lambda: 5, ListenerDeps(*[pytest.fail] * 3)
+    )
     source.readable()
     source.readable()  # nobody is left
     source.close()
