@@ -4,9 +4,9 @@ A snapshot costs three commands per node and is enough for most verbs. `check`, 
 more, and not every server can answer: it may lack the command, or the user may not call it. Such a fact is
 None, never empty, so that two nodes are compared only if both reported it.
 
-Pure data, built by `ctl.execute.inspection`. It holds no passwords: users are stored as digests of their
-rules. Sources: the pages of CONFIG GET, FUNCTION LIST, ACL LIST, CLUSTER LINKS, CLUSTER COUNTKEYSINSLOT and
-CLUSTER GETSLOTMIGRATIONS.
+Pure data, built by `ctl.execute.inspection`. Users are stored as digests of their rules and hashes of their
+passwords. Sources: the pages of CONFIG GET, FUNCTION LIST, ACL LIST, CLUSTER LINKS, CLUSTER COUNTKEYSINSLOT
+and CLUSTER GETSLOTMIGRATIONS.
 """
 
 from __future__ import annotations
@@ -57,6 +57,18 @@ class BusLink:
 
 
 @dataclass(frozen=True, slots=True)
+class Account:
+    """How an ACL user logs in. `hashes` are the SHA-256 of its passwords."""
+
+    enabled: bool
+    nopass: bool
+    hashes: frozenset[str]
+
+    def accepts(self, password: str) -> bool:
+        return self.enabled and (self.nopass or hashlib.sha256(password.encode()).hexdigest() in self.hashes)
+
+
+@dataclass(frozen=True, slots=True)
 class NodeFacts:
     """What one node reports beyond its view; a field is None if the node cannot report it.
 
@@ -71,6 +83,7 @@ class NodeFacts:
     links: tuple[BusLink, ...] | None = None
     slot_keys: Mapping[int, int] | None = None
     now_ms: int | None = None
+    accounts: Mapping[str, Account] | None = None
 
     def keys_of(self, slot: int) -> int:
         return (self.slot_keys or {}).get(slot, 0)
@@ -180,6 +193,17 @@ def parse_users(reply: Value) -> dict[str, str] | None:
         name, _, rules = rest.partition(" ")
         users[name] = user_digest(rules)
     return users
+
+
+def parse_accounts(reply: Value) -> dict[str, Account] | None:
+    """Users of ACL LIST, by name."""
+    if not isinstance(reply, list):
+        return None
+    lines = (text_of(line).split() for line in reply)
+    return {
+        name: Account("on" in rules, "nopass" in rules, frozenset(r[1:] for r in rules if r.startswith("#")))
+        for _, name, *rules in lines
+    }
 
 
 def user_digest(rules: str) -> str:

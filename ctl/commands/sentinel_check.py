@@ -8,11 +8,13 @@ import click
 
 from ctl.commands.common import Verb, json_option, places_argument, run
 from ctl.commands.findings import fail_on_option, tell
-from ctl.commands.sentinel_status import look
 from ctl.commands.sentinels import sentinel_target, watch_options
 from ctl.commands.unfinished import tell_unfinished
+from ctl.execute.inspection import inspection_of
+from ctl.execute.sentinel.gather import Watch
+from ctl.inspection import Inspection
 from ctl.plan.sentinel.check import check
-from ctl.sentinels import WatchedSnapshot
+from ctl.sentinels import SentinelSnapshot, WatchedSnapshot
 
 
 @click.command("check", cls=Verb, example="ctl sentinel check 10.0.0.1:26379")
@@ -27,6 +29,12 @@ def command(fail_on: str, as_json: bool, **options: Any) -> None:
     warnings. Nothing is changed.
     """
     where = sentinel_target(options)
-    snapshot = run(lambda: look(where.watch))
-    findings = [*check(snapshot), *tell_unfinished(where.local, WatchedSnapshot.of(snapshot))]
+    snapshot, inspection = run(lambda: _inspect(where.watch))
+    findings = [*check(snapshot, inspection), *tell_unfinished(where.local, WatchedSnapshot.of(snapshot))]
     tell(snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
+
+
+async def _inspect(watch: Watch) -> tuple[SentinelSnapshot, Inspection]:
+    async with watch.party() as party:
+        snapshot = await party.look()
+        return snapshot, await inspection_of(party.servers, snapshot.servers, count_keys=False)

@@ -8,22 +8,17 @@ from typing import Any
 import click
 
 from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb
+from ctl.commands.passing import PassingVerb
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
 from ctl.plan.change import Change
-from ctl.plan.set_config import pairs_of, plan_set_config, risks_of
+from ctl.plan.set_config import pairs_of, plan_set_config, risks_of, with_masterauth
 from ctl.plan.wording import shown_value
 from ctl.render.words import plural
 from ctl.snapshot import ClusterSnapshot
 
 
-@click.command(
-    "set-config",
-    cls=Verb,
-    example="ctl cluster set-config maxmemory 2gb",
-    context_settings={"ignore_unknown_options": True},
-)
+@click.command("set-config", cls=PassingVerb, example="ctl cluster set-config maxmemory 2gb")
 @click.argument("words", nargs=-1, required=True, metavar="NAME VALUE...", type=click.UNPROCESSED)
 @click.option("--stdin", "reads", is_flag=True, help="Read the last value from standard input.")
 @click.option("--no-rewrite", is_flag=True, help="Do not change the nodes' configuration files.")
@@ -35,11 +30,14 @@ def command(words: tuple[str, ...], reads: bool, no_rewrite: bool, **options: An
     the change to their files (CONFIG REWRITE) unless --no-rewrite is given.
 
     To change a password, use rotate-password: requirepass locks out clients that do not have the new one yet.
-    Other users can see a command's arguments, so give a first password by --stdin.
+    Other users can see a command's arguments, so give a first password by --stdin. requirepass also sets
+    masterauth, with which replicas log in, unless they have a masteruser of their own.
     """
-    values = pairs_of((*words, _typed(words[-1])) if reads else words)
+    given = pairs_of((*words, _typed(words[-1])) if reads else words)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
+        users = await current_settings(fleet, snapshot, ["masteruser"]) if "requirepass" in given else {}
+        values = with_masterauth(given, users)
         current = await current_settings(fleet, snapshot, list(values))
         steps = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
         shown = ", ".join(f"{name} {shown_value(name, value)}" for name, value in values.items())

@@ -23,6 +23,7 @@ from ctl.inspection import (
     NO_FACTS,
     Inspection,
     NodeFacts,
+    parse_accounts,
     parse_config,
     parse_functions,
     parse_links,
@@ -84,6 +85,7 @@ async def _facts(fleet: Fleet, view: NodeView, suspect: SlotSet, *, count_keys: 
         links=parse_links(links),
         slot_keys=counted,
         now_ms=parse_time_ms(now),
+        accounts=parse_accounts(users),
     )
 
 

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from typing import Literal, TypeAlias
 
 from ctl.inspection import Inspection
-from ctl.plan.findings import backups, copies, drift, nodes, placement, replication, slots, streams
+from ctl.plan.findings import backups, copies, drift, logins, nodes, placement, replication, slots, streams
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding, Severity, role
 from ctl.snapshot import ClusterSnapshot
 
@@ -41,6 +41,7 @@ CHECKS: tuple[Check, ...] = (
     slots.foreign_keys,
     slots.migrations,
     replication.replication_links,
+    logins.refused_logins,
     streams.stream_errors,
     replication.replica_lag,
     replication.unconfirmed_writes,

@@ -18,7 +18,7 @@ from typing import TypeAlias
 from ctl.plan import doctor_load
 from ctl.plan.doctor_facts import Examination, everywhere, ids, info, number
 from ctl.plan.durable import CONFIRMED
-from ctl.plan.findings import backups, nodes, replication, streams
+from ctl.plan.findings import backups, logins, nodes, replication, streams
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding
 from ctl.snapshot import Member
 
@@ -26,6 +26,7 @@ __all__ = ["LOOKS", "diagnose"]
 
 Look: TypeAlias = Callable[[Examination], Iterator[Finding]]
 
+SET_PASSWORD = "ctl cluster set-config --stdin requirepass"
 UNLIMITED = ["0", "0", "0"]
 LIMITED_CLASSES = {"slave": "replica", "replica": "replica", "pubsub": "pubsub"}
 LOOPBACK = ("127.", "::1", "localhost")
@@ -172,7 +173,7 @@ def access(examination: Examination) -> Iterator[Finding]:
             "The default user needs no password and protected mode is off: anybody can read, change and"
             " delete all keys, and change the configuration.",
             ids(exposed),
-            "ctl cluster set-config masterauth PASSWORD requirepass PASSWORD",
+            SET_PASSWORD,
         )
     if inside:
         yield Finding(
@@ -181,7 +182,7 @@ def access(examination: Examination) -> Iterator[Finding]:
             f"on {everywhere(examination, inside)} the default user needs no password",
             "Protected mode or bind keeps other machines out, but every local process can connect.",
             ids(inside),
-            "ctl cluster set-config masterauth PASSWORD requirepass PASSWORD",
+            SET_PASSWORD,
         )
     unprotected = examination.where(
         lambda member: (
@@ -270,6 +271,7 @@ def versions(examination: Examination) -> Iterator[Finding]:
 CHECKS: tuple[Check, ...] = (
     nodes.failed_nodes,
     replication.replication_links,
+    logins.refused_logins,
     streams.stream_errors,
     replication.replica_lag,
     replication.unconfirmed_writes,

@@ -9,6 +9,9 @@ from ctl.plan.steps import ArgumentError, PlanError, SilentError
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import listed
 
+DEFAULT_USER = {"", "default"}
+"""The values of masteruser with which a replica logs in as the default user."""
+
 
 def pairs_of(words: Sequence[str]) -> dict[str, str]:
     """`NAME VALUE …` as a dictionary. Raises PlanError for a name without value, or given twice."""
@@ -22,11 +25,33 @@ def pairs_of(words: Sequence[str]) -> dict[str, str]:
     return values
 
 
+def with_masterauth(values: Mapping[str, str], users: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    """`values`, plus a masterauth that equals their requirepass if replicas log in as the default user.
+
+    requirepass replaces all passwords of that user, so any other masterauth would be refused at the next
+    connection. `users` is CONFIG GET masteruser by node id. Raises PlanError if only some log in that way.
+    """
+    if "requirepass" not in values or values.keys() & {"masterauth", "primaryauth"}:
+        return dict(values)
+    given = values.get("masteruser", values.get("primaryuser"))
+    names = {each.get("masteruser", "") for each in users.values()} if given is None else {given}
+    if not names & DEFAULT_USER:
+        return dict(values)
+    if names - DEFAULT_USER:
+        raise PlanError(
+            "masteruser differs between the nodes, and the password would lock some of them out",
+            "Set it first: `ctl cluster set-config masteruser USER --stdin masterauth`.",
+        )
+    return {**values, "masterauth": values["requirepass"]}
+
+
 def risks_of(current: Mapping[str, Mapping[str, str]], values: Mapping[str, str]) -> tuple[str, ...]:
     """The risks of setting `values`, as sentences."""
     password = values.get("requirepass")
     if password is None or all(before.get("requirepass") in ("", password) for before in current.values()):
         return ()
+    if not password:
+        return ("The default user needs no password from then on, and clients that send one get an error.",)
     return (
         "Clients that connect with the old password are refused from then on. `ctl cluster rotate-password` "
         "changes it without disrupting clients.",

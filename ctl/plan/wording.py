@@ -22,7 +22,7 @@ from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import Bump, Introduce, Settle
 from ctl.text import shortened
 
-SECRETS = ("requirepass", "masterauth", "tls-key-file-pass", "tls-client-key-file-pass")
+SECRETS = ("requirepass", "masterauth", "primaryauth", "tls-key-file-pass", "tls-client-key-file-pass")
 
 
 def step_title(step: Step, roster: Roster) -> str:

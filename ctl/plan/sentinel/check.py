@@ -14,9 +14,9 @@ from itertools import chain
 from typing import TypeAlias
 
 from ctl.inspection import Inspection
-from ctl.plan.doctor import LOOKS, full_coverage
+from ctl.plan.doctor import LOOKS, SET_PASSWORD, full_coverage
 from ctl.plan.doctor_facts import Examination
-from ctl.plan.findings import replication, streams
+from ctl.plan.findings import logins, replication, streams
 from ctl.plan.findings.finding import SEVERITIES, Finding, count
 from ctl.sentinels import SentinelSnapshot, address_of
 from ctl.snapshot import Member
@@ -27,19 +27,21 @@ Look: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
 SETTINGS = ("quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs")
 SENTINELS_WANTED = 3
 _SET = re.compile(r"ctl cluster set-config (.+)")
+_FROM_STDIN = re.compile(r"--stdin (\S+)")
 _CALL = re.compile(r"ctl cluster call (?:--node \S+ )?")
 
 
-def check(snapshot: SentinelSnapshot) -> list[Finding]:
-    """All findings, most serious first."""
-    return _sorted(chain(*(look(snapshot) for look in CHECKS), _of_replication(snapshot)))
+def check(snapshot: SentinelSnapshot, inspection: Inspection | None = None) -> list[Finding]:
+    """All findings, most serious first. Those about logins need an `inspection` of the servers."""
+    of_replication = _of_replication(snapshot, inspection or Inspection(snapshot.servers))
+    return _sorted(chain(*(look(snapshot) for look in CHECKS), of_replication))
 
 
 def diagnose(snapshot: SentinelSnapshot, examination: Examination) -> list[Finding]:
     """The production checklist: the servers' settings and load, and whether they would survive a failure."""
     looks = (look for look in LOOKS if look is not full_coverage)
     of_servers = (in_own_words(each) for look in looks for each in look(examination))
-    return _sorted([*check(snapshot), *of_servers])
+    return _sorted([*check(snapshot, examination.inspection), *of_servers])
 
 
 def _sorted(findings: Iterator[Finding] | Sequence[Finding]) -> list[Finding]:
@@ -53,13 +55,19 @@ def in_own_words(finding: Finding) -> Finding:
         action = (
             "More memory (CONFIG SET maxmemory SIZE), or a cluster, which spreads keys over many servers."
         )
+    if action == SET_PASSWORD:
+        action = (
+            "CONFIG SET masterauth PASSWORD requirepass PASSWORD, on each server; then "
+            "SENTINEL SET NAME auth-pass PASSWORD, on each sentinel"
+        )
+    action = _FROM_STDIN.sub(r"\1 PASSWORD", action)
     action = _SET.sub(r"CONFIG SET \1, on each server", action)
     action = _CALL.sub("redis-cli ", action).replace("ctl cluster logs", "ctl sentinel logs")
     return replace(finding, action=action)
 
 
-def _of_replication(snapshot: SentinelSnapshot) -> Iterator[Finding]:
-    inspection = Inspection(snapshot.servers)
+def _of_replication(snapshot: SentinelSnapshot, inspection: Inspection) -> Iterator[Finding]:
+    yield from map(in_own_words, logins.refused_logins(inspection))
     looks = (replication.replication_links, streams.stream_errors, replication.replica_lag)
     for found in chain.from_iterable(look(inspection) for look in looks):
         if found.code == "link-down" and not snapshot.primary.reachable:
@@ -74,7 +82,10 @@ def primary_down(snapshot: SentinelSnapshot) -> Iterator[Finding]:
     if primary.reachable and not primary.failed_by:
         return
     able = [replica for replica in snapshot.replicas if replica.healthy]
-    if not able:
+    if primary.reachable:
+        why = "It answers ctl, but not the sentinels."
+        action = f"If its password has changed: SENTINEL SET {snapshot.name} auth-pass PASSWORD, sent to each"
+    elif not able:
         why, action = "No replica is left.", f"Start {primary.name} again."
     elif not snapshot.can_agree:
         why, action = "Too few sentinels answer to agree on a replica.", "ctl sentinel failover"

@@ -1,0 +1,50 @@
+"""Verbs that pass their arguments on to the nodes: `call` and `set-config`.
+
+Such arguments may begin with a dash (`-1`, `-inf`, `-@all`), and ctl's options may stand anywhere among them.
+click can do only one of the two: it either stops at the first argument, so that a later --addr is sent to the
+default cluster, or it takes the `y` out of `-sync` as --yes. So the two kinds are separated here first.
+"""
+
+from __future__ import annotations
+
+import click
+
+from ctl.commands.common import Verb
+from ctl.commands.option_names import meant_options
+
+
+class PassingVerb(Verb):
+    """An argument is an option only if it is exactly one of the verb's, and stands before `--`. One that
+    resembles an option is refused, since the command might otherwise run on the wrong cluster.
+    """
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        known = {
+            name: parameter
+            for parameter in self.get_params(ctx)
+            if isinstance(parameter, click.Option)
+            for name in parameter.opts
+        }
+        options: list[str] = []
+        passed: list[str] = []
+        rest = iter(args)
+        for argument in rest:
+            name, equals, _ = argument.partition("=")
+            if argument == "--":
+                passed += rest
+            elif name in known and not (passed and name == "-h"):  # for redis-cli, -h is the host
+                options.append(argument)
+                if not known[name].is_flag and not equals:
+                    value = next(rest, None)
+                    if value is None:
+                        return super().parse_args(ctx, options)  # click reports the missing value
+                    options.append(value)
+            elif argument.startswith("-") and not passed:
+                options.append(argument)  # click reports the unknown option
+            elif (meant := meant_options(name, self)) and not ctx.resilient_parsing:
+                raise click.UsageError(
+                    f"{name} looks like an option: write {meant[0]}, or put -- before it to pass it on", ctx
+                )
+            else:
+                passed.append(argument)
+        return super().parse_args(ctx, [*options, "--", *passed])

@@ -1,0 +1,93 @@
+"""Replicas can log in after requirepass is set, changed or removed; `check` finds those that cannot."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from redis import Redis
+
+from programs import program
+from waiting import wait_until
+
+SERVERS = ["shoal", "redis-8/redis-server", "valkey-9/valkey-server"]
+
+
+def pair(ctl: Any, free_run: Callable[[int], int], server: str = "shoal") -> int:
+    """Creates a primary and its replica, and returns the primary's port."""
+    port = free_run(2)
+    other = [] if server == "shoal" else ["--server", program(server)]
+    ctl("create", "--nodes", "2", "--base-port", str(port), *other)
+    return port
+
+
+def refused_logins(ctl: Any, *options: str, verb: str = "check") -> list[dict[str, Any]]:
+    findings = ctl.json(verb, *options, status=None)["findings"]
+    return [finding for finding in findings if finding["code"] == "replication-auth"]
+
+
+def assert_replica_reconnects(port: int, password: str | None) -> None:
+    with Redis("127.0.0.1", port, password=password) as primary:
+        wait_until(lambda: primary.client_kill_filter(_type="replica"), "the replica is connected")
+        wait_until(lambda: primary.info("replication")["connected_slaves"], "the replica reconnects")
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_replicas_reconnect_after_a_password_is_set_changed_and_removed(
+    ctl: Any, free_run: Callable[[int], int], server: str
+) -> None:
+    port = pair(ctl, free_run, server)
+    for password in ("first-secret", "second-secret", ""):
+        said = ctl("set-config", "--stdin", "requirepass", "--yes", typed=f"{password}\n")
+        assert "secret" not in said
+        assert set(map(tuple, ctl.json("call", "CONFIG", "GET", "masterauth").values())) == {
+            ("masterauth", password)
+        }
+        assert_replica_reconnects(port, password or None)
+        assert not refused_logins(ctl)
+
+
+def test_nodes_that_log_in_as_another_user_keep_their_password(
+    ctl: Any, free_run: Callable[[int], int]
+) -> None:
+    port = pair(ctl, free_run)
+    ctl("call", "ACL", "SETUSER", "replication", "on", ">own", "+psync", "+replconf", "+ping")
+    ctl("set-config", "masteruser", "replication", "masterauth", "own", "--yes")
+    ctl("set-config", "--stdin", "requirepass", "--yes", "--addr", str(port), typed="first\n")
+    assert_replica_reconnects(port, "first")
+    assert not refused_logins(ctl, "--password", "first")
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_check_finds_a_login_that_would_be_refused(
+    ctl: Any, free_run: Callable[[int], int], server: str
+) -> None:
+    port = pair(ctl, free_run, server)
+    login = ("--password", "secret")
+    ctl("call", "ACL", "SETUSER", "default", ">secret")
+    [finding] = refused_logins(ctl, *login)
+    assert "masterauth is empty" in finding["text"]
+    assert len(finding["nodes"]) == 2, "the primary is a replica after a fail-over"
+    assert refused_logins(ctl, *login, verb="doctor") == [finding]
+    assert finding["action"] == "ctl cluster set-config --stdin masterauth"
+    ctl("set-config", "--stdin", "masterauth", "--yes", *login, typed="secret\n")
+    assert not refused_logins(ctl, *login)
+    ctl("call", "--node", str(port), "CONFIG", "SET", "masterauth", "stale", *login)
+    [finding] = refused_logins(ctl, *login)
+    assert finding["text"].startswith(f"127.0.0.1:{port} cannot log in to 127.0.0.1:{port + 1}")
+    assert "stale" not in str(finding)
+
+
+def test_check_finds_it_among_servers_that_sentinels_watch(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
+    port = free_run(2)
+    size = ("--replicas", "1", "--sentinels", "1", "--sentinel-port", str(free_run(1)))
+    watched("create", *size, "--base-port", str(port), "--password", "secret")
+    assert not refused_logins(watched)
+    with Redis("127.0.0.1", port, password="secret") as primary:
+        primary.config_set("masterauth", "")
+    [finding] = refused_logins(watched)
+    assert finding["action"] == "CONFIG SET masterauth PASSWORD, on each server"
+    assert refused_logins(watched, verb="doctor") == [finding]
