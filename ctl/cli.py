@@ -18,8 +18,9 @@ from typing import Any, NoReturn
 import click
 from click.shell_completion import CompletionItem, get_completion_class
 
+from ctl.commands.option_names import meant_options
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES
-from ctl.text import one_line
+from ctl.text import one_line, without_urls
 
 CLUSTER_VERBS = {
     "create": "Start a local cluster, or join running nodes to one.",
@@ -110,21 +111,6 @@ OTHER_NAMES = {
     "undo": "rollback",
 }
 """What other tools call our verbs."""
-OTHER_OPTIONS = {
-    "--host": "--addr HOST:PORT",
-    "--port": "--addr PORT",
-    "-p": "--addr PORT",
-    "--pass": "--password",
-    "-a": "--password",
-    "--cluster-yes": "--yes",
-    "--cluster-from": "--from",
-    "--cluster-to": "--to",
-    "--cluster-slots": "--slots",
-    "--cluster-replicas": "--replicas",
-    "--uri": "--addr HOST:PORT",
-    "--endpoints": "--addr HOST:PORT,…",
-}
-"""What redis-cli and others call our options."""
 _NUMBERS = {
     "integer": "a whole number",
     "integer range": "a whole number",
@@ -176,22 +162,17 @@ def _worded(error: click.UsageError) -> str:
     return f"{name} needs {_NUMBERS[kind.name]}{span}"
 
 
-def _meant_options(error: click.NoSuchOption) -> list[str]:
-    """Options to suggest: our name for another tool's option, or else similar spellings."""
-    known = [name for each in error.ctx.command.params for name in each.opts] if error.ctx else []
-    ours = OTHER_OPTIONS.get(error.option_name, "")
-    if ours.partition(" ")[0] in known:
-        return [ours]
-    return get_close_matches(error.option_name, known, n=2, cutoff=0.7)
-
-
 def _tell(error: click.UsageError, *, as_json: bool) -> None:
     """Prints the error as one line and a hint, or as one JSON document."""
     path = error.ctx.command_path if error.ctx is not None else "ctl"
-    text, hint = _worded(error).rstrip("."), f"`{path} --help` shows its usage."
+    text, hint = without_urls(_worded(error).rstrip(".")), f"`{path} --help` shows its usage."
     if isinstance(error, MistypedError) and error.meant:
         hint = f"Did you mean {' or '.join(f'`{each}`' for each in error.meant)}? {hint}"
-    if isinstance(error, click.NoSuchOption) and (meant := _meant_options(error)):
+    if (
+        isinstance(error, click.NoSuchOption)
+        and error.ctx
+        and (meant := meant_options(error.option_name, error.ctx.command))
+    ):
         hint = f"Did you mean {' or '.join(meant)}? {hint}"
     elif isinstance(error, click.NoSuchOption) and error.ctx and isinstance(error.ctx.command, click.Group):
         hint = f"Options follow the verb: `{path} VERB {error.option_name} …`. {hint}"

@@ -22,6 +22,8 @@ _OBEYED = re.compile(
     "\ud800-\udfff\U000e0000-\U000e007f]"  # surrogates, tags
 )
 
+_URL = re.compile(r"\b(?:redis|valkey)s?:/+(?:.*@)?\S*|(?<=:/)/?[^\s/]*:\S*@", re.IGNORECASE)
+
 _OF_MANY = {"has": "have", "is": "are", "was": "were", "does": "do"}
 
 
@@ -33,6 +35,11 @@ def shown(text: str) -> str:
 def one_line(text: str) -> str:
     """Like `shown`, but also escapes line feeds and tabs."""
     return shown(text.replace("\n", "\\n").replace("\t", "\\t"))
+
+
+def without_urls(message: str) -> str:
+    """Hides URLs of servers, and the logins in other URLs, in a message that repeats a user's argument."""
+    return _URL.sub("<URL>", message)
 
 
 def count(number: int, noun: str, verb: str = "") -> str:

@@ -7,8 +7,9 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import address, node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb, address
+from ctl.commands.common import Verb
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
@@ -28,7 +29,7 @@ from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
 @click.argument("where", type=address, required=False, metavar="[HOST:PORT]")
 @click.option("--replica", is_flag=True, help="As a replica of the primary that most needs one.")
-@click.option("--replica-of", metavar="NODE", help="As a replica of this primary.")
+@click.option("--replica-of", type=node_name, metavar="NODE", help="As a replica of this primary.")
 @change_options
 def command(where: Address | None, replica: bool, replica_of: str | None, **options: Any) -> None:
     """Add a node, or start a new one.

@@ -6,7 +6,9 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.common import Addresses, Verb, json_option, run, target, target_options
+from ctl.commands.addresses import node_name
+from ctl.commands.common import Addresses, json_option, run, target, target_options
+from ctl.commands.passing import PassingVerb
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import Answer, call_each
 from ctl.execute.gather import gather
@@ -16,14 +18,11 @@ from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot, Member
 
 
-@click.command(
-    "call",
-    cls=Verb,
-    example="ctl cluster call --node primaries CONFIG GET maxmemory",
-    context_settings={"allow_interspersed_args": False},
-)
+@click.command("call", cls=PassingVerb, example="ctl cluster call --node primaries CONFIG GET maxmemory")
 @click.argument("words", nargs=-1, required=True, metavar="CMD...", type=click.UNPROCESSED)
-@click.option("--node", default="all", show_default=True, help="all, primaries, replicas, or one node.")
+@click.option(
+    "--node", type=node_name, default="all", show_default=True, help="all, primaries, replicas, or one node."
+)
 @target_options
 @json_option
 @click.pass_context
@@ -39,7 +38,8 @@ def command(
 ) -> None:
     """Run a command on all or some nodes.
 
-    Options come before the command. Exits with 1 when a node answers with an error, or not at all.
+    Options may stand before or after the command; everything after -- is sent as it is. Exits with 1 when a
+    node answers with an error, or not at all.
     """
     where = target(addr, directory, user, password)
 

@@ -16,12 +16,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NoReturn, TypeAlias, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 import click
 import trio
 from click.core import ParameterSource
 
+from ctl.commands.addresses import Addresses as Addresses
+from ctl.commands.addresses import addresses, login_in_urls
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, telling
 from ctl.execute.gather import gather
@@ -29,10 +31,9 @@ from ctl.execute.local import LocalCluster, load, refuse_copy
 from ctl.execute.tls import TlsOptions
 from ctl.render.console import say
 from ctl.snapshot import Address, ClusterSnapshot
-from ctl.text import one_line
+from ctl.text import one_line, without_urls
 
 DEFAULT_DIRECTORY = "data/shoal"
-LOOPBACK = "127.0.0.1"
 TLS = "ctl.tls"
 PLACES = "ctl.places"
 STOPPING_NOTED_S = 0.7
@@ -44,7 +45,6 @@ ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 GLANCE_S = 1.0
 """How long `status` and `nodes` wait for unresponsive nodes before showing what the others report."""
 
-Addresses: TypeAlias = tuple[Address, ...]
 Result = TypeVar("Result")
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
@@ -109,6 +109,7 @@ def _for_this_cluster(ctx: click.Context, hint: str) -> str:
 
 
 def _end(ctx: click.Context, text: str, hint: str, status: int) -> NoReturn:
+    text, hint = without_urls(text), without_urls(hint)
     if ctx.params.get("as_json"):
         say(json.dumps({"error": text, "hint": hint or None, "status": status}))
     else:
@@ -209,17 +210,31 @@ def _keep_tls_option(ctx: click.Context, parameter: click.Parameter, value: obje
     ctx.meta.setdefault(TLS, {})[parameter.name.removeprefix("tls_")] = value
 
 
-def credentials(user: str | None, password: str | None, *, tls: bool | None = None) -> Credentials:
-    """Builds credentials from the verb's options; `tls` overrides --tls. Raises UsageError for options that
-    do not go together.
+def credentials(user: str | None, password: str | None, seeds: Addresses = ()) -> Credentials:
+    """Builds credentials from the verb's options, and the URLs of `seeds` and of the verb's nodes.
+    Raises UsageError for options that do not go together.
     """
-    given = dict(click.get_current_context().meta.get(TLS, {}))
-    on = given.pop("on", False)
-    if not (on if tls is None else tls):
-        return Credentials(user, password)
+    login = login_in_urls(seeds)
+    return Credentials(
+        option_or_url("user", user, login.user),
+        option_or_url("password", password, login.password),
+        tls_options(login.tls or click.get_current_context().meta[TLS]["on"]),
+    )
+
+
+def option_or_url(parameter: str, value: str | None, in_url: str | None) -> str | None:
+    """An option on the command line overrides a URL, which overrides the option's environment variable."""
+    return value if is_typed(parameter) else in_url or value
+
+
+def tls_options(on: bool) -> TlsOptions | None:
+    """The verb's TLS options if `on`. Raises UsageError for options that do not go together."""
+    if not on:
+        return None
+    given = {name: value for name, value in click.get_current_context().meta[TLS].items() if name != "on"}
     if bool(given["certificate"]) != bool(given["key"]):
         raise UsageError("--cert and --key must be given together", "A certificate needs its key.")
-    return Credentials(user, password, TlsOptions(**given))
+    return TlsOptions(**given)
 
 
 def target_options(function: Decorated, *, key_option: str = "--key") -> Decorated:
@@ -234,7 +249,7 @@ def target_options(function: Decorated, *, key_option: str = "--key") -> Decorat
         metavar="HOST:PORT[,…]",
         envvar="SHOAL_ADDR",
         show_envvar=True,
-        help="Nodes of a cluster, instead of the local one in --dir; one that answers is enough.",
+        help="Addresses or URLs of a cluster's nodes, instead of --dir; one that answers is enough.",
     )
     return addr(directory_option(credentials_options(function, key_option=key_option)))
 
@@ -253,40 +268,35 @@ def places_argument(function: Decorated) -> Decorated:
     return argument(function)
 
 
-def address(text: str | Address) -> Address:
-    """A click type. A bare port means this machine."""
-    if isinstance(text, Address):
-        return text
-    try:
-        return Address.parse(f"{LOOPBACK}:{text}" if text.isdecimal() else text)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
-
-
-def addresses(text: str | Addresses) -> Addresses:
-    """A click type: comma-separated addresses."""
-    if not isinstance(text, str):
-        return text
-    return tuple(address(word.strip()) for word in text.split(",") if word.strip())
-
-
 def target(addr: Addresses | None, directory: Path, user: str | None, password: str | None) -> Target:
-    """The cluster at `addr`, or else the one recorded in `directory`. Raises UsageError if there is neither.
-
-    A --dir on the command line overrides an address from the environment.
-    """
-    given = credentials(user, password)
-    ctx = click.get_current_context()
-    from_outside = ctx.get_parameter_source("addr") == ParameterSource.ENVIRONMENT
-    if from_outside and ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE:
-        addr = None
-    if places := ctx.meta.get(PLACES) or addr:
-        return Target(places, given, None)
+    """The cluster at `addr`, or else the one recorded in `directory`. Raises UsageError without either."""
+    seeds = seeds_of(addr)
+    given = credentials(user, password, seeds)
+    if seeds:
+        return Target(seeds, given, None)
     cluster = finished_cluster(directory)
     known = cluster.credentials
-    if password:
-        known = replace(known, user=user, password=password)
-    return Target(tuple(cluster.addresses), replace(known, tls=given.tls or known.tls), cluster)
+    if given.password:
+        known = replace(known, user=given.user, password=given.password)
+    # A rediss:// URL of a node names no certificates, so the recorded ones stay.
+    tls = given.tls if click.get_current_context().meta[TLS]["on"] else known.tls or given.tls
+    return Target(tuple(cluster.addresses), replace(known, tls=tls), cluster)
+
+
+def seeds_of(addr: Addresses | None) -> Addresses:
+    """The addresses that select the cluster; none for a local one. Addresses after the verb override --addr,
+    and a --dir on the command line overrides an address from the environment.
+    """
+    ctx = click.get_current_context()
+    from_outside = ctx.get_parameter_source("addr") == ParameterSource.ENVIRONMENT
+    if from_outside and is_typed("directory"):
+        addr = None
+    return ctx.meta.get(PLACES) or addr or ()
+
+
+def is_typed(parameter: str) -> bool:
+    """Whether the parameter's value comes from the command line."""
+    return click.get_current_context().get_parameter_source(parameter) == ParameterSource.COMMANDLINE
 
 
 def local_cluster(directory: Path) -> LocalCluster:

@@ -11,10 +11,10 @@ import click
 import trio
 from click.core import ParameterSource
 
+from ctl.commands.addresses import address
 from ctl.commands.common import (
     Decorated,
     Verb,
-    address,
     confirm,
     credentials,
     credentials_options,

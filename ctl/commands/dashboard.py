@@ -16,8 +16,8 @@ from tempfile import TemporaryDirectory
 import click
 import trio
 
+from ctl.commands.addresses import LOOPBACK
 from ctl.commands.common import (
-    LOOPBACK,
     Addresses,
     Target,
     Verb,

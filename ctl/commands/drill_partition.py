@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb
 from ctl.commands.drilling import drill, drill_options, duration_option
 
@@ -14,6 +15,7 @@ from ctl.commands.drilling import drill, drill_options, duration_option
 @click.option(
     "--side",
     "sides",
+    type=node_name,
     multiple=True,
     metavar="NODE,NODE…",
     help="Nodes on one side; repeatable. The rest form another side.  [default: one primary alone]",

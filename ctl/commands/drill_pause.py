@@ -6,12 +6,13 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb
 from ctl.commands.drilling import command_options, drill, drill_options, duration_option, sentinel_options
 
 
 @click.command("pause", cls=Verb, example="ctl drill pause --duration 5")
-@click.argument("node", required=False)
+@click.argument("node", type=node_name, required=False)
 @duration_option
 @sentinel_options
 @command_options

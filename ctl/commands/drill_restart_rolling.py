@@ -6,12 +6,13 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb
 from ctl.commands.drilling import command_options, drill, drill_options
 
 
 @click.command("restart-rolling", cls=Verb, example="ctl drill restart-rolling --max-unavailable-ms 500")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @command_options
 @drill_options
 def command(nodes: tuple[str, ...], **options: Any) -> None:

@@ -6,12 +6,13 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb
 from ctl.commands.drilling import drill, drill_options
 
 
 @click.command("slow-disk", cls=Verb, example="ctl drill slow-disk 7000")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @click.option(
     "--delay-ms",
     default=1000,

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Addresses, Target, Verb, json_option, run, target, target_options
 from ctl.errors import UsageError
 from ctl.execute.explain import count_keys, failure_reports, find_key
@@ -19,6 +20,7 @@ from ctl.plan.explain_node import explain_node
 from ctl.render import machine
 from ctl.render.console import say, stdout
 from ctl.render.explain import document, print_explanation
+from ctl.urls import SCHEMES
 from gossip.slots import SLOT_COUNT
 
 
@@ -26,7 +28,7 @@ from gossip.slots import SLOT_COUNT
 @click.argument("what", required=False, metavar="KEY|NODE|SLOT")
 @click.option("--key", help="Explain this key.")
 @click.option("--slot", type=click.IntRange(0, SLOT_COUNT - 1), help="Explain this slot.")
-@click.option("--node", help="Explain this node: an address, a port, an ID or an ID prefix.")
+@click.option("--node", type=node_name, help="Explain this node: an address, a port, an ID or an ID prefix.")
 @click.option("--db", type=click.IntRange(0), default=0, help="The key's database, where there are several.")
 @partial(target_options, key_option="--cert-key")
 @json_option
@@ -51,6 +53,8 @@ def command(
         raise UsageError(
             "explain takes exactly one argument", "Give a key, a node or a slot, or one of the options."
         )
+    if what is not None and what.lower().startswith(SCHEMES):  # other URLs are likely to be keys
+        node, what = node_name(what), None
     where = target(addr, directory, user, password)
 
     async def ask(where: Target) -> Explanation:

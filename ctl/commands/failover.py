@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Addresses, Verb, confirm, json_option, run, target, target_options, yes_option
 from ctl.errors import UsageError
 from ctl.execute.failover import FailoverReport, run_failover
@@ -21,7 +22,7 @@ from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("failover", cls=Verb, example="ctl cluster failover 7003")
-@click.argument("node")
+@click.argument("node", type=node_name)
 @click.option(
     "--force", is_flag=True, help="Elect without the primary; writes that it has not sent are lost."
 )

@@ -8,6 +8,7 @@ from typing import cast
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import (
     Addresses,
     Target,
@@ -46,7 +47,11 @@ AFTERWARDS_S = 5.0
     help="Which value of a duplicated key to keep: the source's, the owner's, or the one used last.",
 )
 @click.option(
-    "--forget", multiple=True, metavar="NODE", help="A dead node that will not come back; repeatable."
+    "--forget",
+    type=node_name,
+    multiple=True,
+    metavar="NODE",
+    help="A dead node that will not come back; repeatable.",
 )
 @click.option("--dry-run", is_flag=True, help="Show what would be done, and stop.")
 @click.option(

@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
-from click.core import ParameterSource
 
+from ctl.commands.addresses import address
 from ctl.commands.common import (
     ENDS,
     Verb,
-    address,
-    credentials,
+    is_typed,
     json_option,
+    option_or_url,
     run,
     target,
     target_options,
+    tls_options,
     yes_option,
 )
 from ctl.commands.restore import existing_of, finish, wanted
 from ctl.errors import UsageError
 from ctl.execute.backup import Meter
+from ctl.execute.fleet import Credentials
 from ctl.execute.import_ import Order, at_source, look_at_server, look_at_target, run_import
 from ctl.execute.import_cutover import reopen
 from ctl.execute.import_file import files_of, import_files, look_at_files
@@ -33,6 +36,7 @@ from ctl.render import backup as show
 from ctl.render import machine
 from ctl.render.console import say
 from ctl.snapshot import Address
+from ctl.urls import Url, resembles_url
 
 SECONDS = click.FloatRange(0.1)
 COPYING = ("live", "cutover", "scan", "db", "replace", "skip_existing")
@@ -75,13 +79,16 @@ COPYING = ("live", "cutover", "scan", "db", "replace", "skip_existing")
 def command(source: str, dry_run: bool, **options: Any) -> None:
     """Import keys from a server, a cluster or a file.
 
-    HOST:PORT is a standalone server or any node of another cluster. FILE is an RDB file, an append-only file
-    or its manifest; FOLDER contains an append-only file. Keys are copied, so the source keeps them. Keys that
-    exist in both are listed and not touched, unless --replace or --skip-existing is given.
+    HOST:PORT, or a URL, is a standalone server or any node of another cluster. FILE is an RDB file, an
+    append-only file or its manifest; FOLDER contains an append-only file. Keys are copied, so the source
+    keeps them. Keys that exist in both are listed and not touched, unless --replace or --skip-existing is
+    given.
     """
     as_json = options["as_json"]
-    typed = click.get_current_context().get_parameter_source("pause") == ParameterSource.COMMANDLINE
-    if typed and not options["cutover"] and not as_json:  # not an error: earlier versions accepted it
+    if resembles_url(source) and not os.path.exists(source):
+        source, options = _from_url(source, options)
+    if is_typed("pause") and not options["cutover"] and not as_json:
+        # Not an error: earlier versions accepted it.
         say("warning: --pause has no effect without --cutover", err=True)
     if options["reopen"]:
         _reopen(source, dry_run=dry_run, options=options)
@@ -103,7 +110,7 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
     if given := [name for name in COPYING if options[name] is not None and options[name] is not False]:
         raise UsageError(f"--reopen copies nothing, so --{given[0].replace('_', '-')} makes no sense with it")
     as_json = options["as_json"]
-    known = credentials(options["source_user"], options["source_password"], tls=options["source_tls"])
+    known = _source_credentials(options)
     node = _address(source)
     if not wanted(plan_reopening(str(node)), dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
@@ -132,7 +139,7 @@ def _order(options: dict[str, Any]) -> Order:
     place = target(options["addr"], options["directory"], options["user"], options["password"])
     return Order(
         Into(place.seeds, place.credentials, existing),
-        credentials(options["source_user"], options["source_password"], tls=options["source_tls"]),
+        _source_credentials(options),
         mode,
         options["db"],
         options["timeout"],
@@ -140,14 +147,27 @@ def _order(options: dict[str, Any]) -> Order:
     )
 
 
+def _from_url(source: str, options: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+    """The URL's address, and the options with its login and database. Raises UsageError."""
+    try:
+        url = Url.parse(source)
+    except ValueError as error:
+        raise UsageError(f"the source is not a file, and {error}") from None
+    return str(url.address), {
+        **options,
+        "source_user": option_or_url("source_user", options["source_user"], url.user),
+        "source_password": option_or_url("source_password", options["source_password"], url.password),
+        "source_tls": options["source_tls"] or url.tls,
+        "db": options["db"] if is_typed("db") or options["reopen"] else url.db,
+    }
+
+
+def _source_credentials(options: dict[str, Any]) -> Credentials:
+    return Credentials(options["source_user"], options["source_password"], tls_options(options["source_tls"]))
+
+
 def _address(source: str) -> Address:
     """Raises UsageError."""
-    if "://" in source:  # not repeated in the message: it may hold a password
-        raise UsageError(
-            "import takes no URL",
-            "Give HOST:PORT or a local file. The rest of a redis:// URL goes into --source-user, "
-            "--source-password, --source-tls and --db.",
-        )
     try:
         return address(source)
     except click.BadParameter as error:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
 from ctl.execute.local import LocalCluster
 from ctl.execute.log_files import follow, tail
@@ -14,7 +15,7 @@ from ctl.text import json_text
 
 
 @click.command("logs", cls=Verb, example="ctl cluster logs 7000 -f")
-@click.argument("node", required=False)
+@click.argument("node", type=node_name, required=False)
 @directory_option
 @click.option("-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C.")
 @click.option(

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
 from ctl.commands.common import Verb
 from ctl.errors import UsageError
@@ -76,12 +77,15 @@ def _weights(words: Iterable[str]) -> Iterable[tuple[str, float]]:
     seen: set[str] = set()
     for word in words:
         name, equals, text = word.rpartition("=")
+        name = node_name(name)
         try:
             weight = float(text)
         except ValueError:
             weight = -1.0
         if not equals or not name or not 0 <= weight < float("inf"):
-            raise UsageError(f"--weight {word}: not NODE=W", "W is 0 or more, as in: --weight 7000=2")
+            raise UsageError(
+                f"--weight {name}{equals}{text}: not NODE=W", "W is 0 or more, as in: --weight 7000=2"
+            )
         if name in seen:
             raise UsageError(f"--weight is given twice for {name}")
         seen.add(name)

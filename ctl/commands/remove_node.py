@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
 from ctl.commands.common import Verb
 from ctl.execute.fleet import Fleet
@@ -16,7 +17,7 @@ from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("remove-node", cls=Verb, example="ctl cluster remove-node 7006")
-@click.argument("node")
+@click.argument("node", type=node_name)
 @change_options
 def command(node: str, **options: Any) -> None:
     """Remove a node without losing data.

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
 from ctl.commands.common import Verb
 from ctl.errors import UsageError
@@ -18,8 +19,10 @@ from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("reshard", cls=Verb, example="ctl cluster reshard --from all --to 7002 --slots 2000")
-@click.option("--from", "sources", metavar="NODE[,NODE...]|all", help="Nodes to take slots from.")
-@click.option("--to", "target", metavar="NODE", required=True, help="Node to move them to.")
+@click.option(
+    "--from", "sources", type=node_name, metavar="NODE[,NODE...]|all", help="Nodes to take slots from."
+)
+@click.option("--to", "target", type=node_name, metavar="NODE", required=True, help="Node to move them to.")
 @click.option("--slots", "count", type=int, help="Number of slots, taken from the sources in proportion.")
 @click.option("--slot", "named", metavar="A-B[,C...]", help="These slots, whichever node owns them.")
 @change_options

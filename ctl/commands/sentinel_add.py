@@ -6,7 +6,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, address, confirm, json_option, run, yes_option
+from ctl.commands.addresses import address
+from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.commands.sentinel_status import look
 from ctl.commands.sentinels import SentinelTarget, sentinel_target, watch_options
 from ctl.errors import UsageError

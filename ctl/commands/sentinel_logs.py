@@ -6,13 +6,14 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option
 from ctl.commands.logs import show_logs
 from ctl.commands.sentinels import directory_option, local_sentinels
 
 
 @click.command("logs", cls=Verb, example="ctl sentinel logs 26379 -f")
-@click.argument("node", required=False)
+@click.argument("node", type=node_name, required=False)
 @directory_option
 @click.option("-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C.")
 @click.option(

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.commands.sentinel_status import look
 from ctl.commands.sentinels import SentinelTarget, sentinel_target, watch_options
@@ -20,7 +21,7 @@ from ctl.sentinels import SentinelSnapshot
 
 
 @click.command("remove", cls=Verb, example="ctl sentinel remove 6381")
-@click.argument("node")
+@click.argument("node", type=node_name)
 @click.option(
     "--timeout", default=120.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
 )

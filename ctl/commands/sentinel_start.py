@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option, refuse_unfinished, run
 from ctl.commands.sentinels import directory_option, local_sentinels
 from ctl.execute.sentinel.local import start_watched
@@ -14,7 +15,7 @@ from ctl.render.sentinel import show
 
 
 @click.command("start", cls=Verb, example="ctl sentinel start 6379")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @directory_option
 @click.option(
     "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."

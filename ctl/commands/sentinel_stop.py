@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option
 from ctl.commands.sentinels import directory_option, local_sentinels
 from ctl.commands.stop import stop_nodes
@@ -13,7 +14,7 @@ from ctl.execute.local import STOP_TIMEOUT_S
 
 
 @click.command("stop", cls=Verb, example="ctl sentinel stop 26381")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @directory_option
 @click.option(
     "--timeout",

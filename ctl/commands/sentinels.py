@@ -9,17 +9,16 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import click
-from click.core import ParameterSource
 
+from ctl.commands.addresses import addresses, login_in_urls
 from ctl.commands.common import (
-    PLACES,
-    Addresses,
     Shared,
-    addresses,
     credentials,
     credentials_options,
     directory_of,
+    is_typed,
     refuse_unfinished,
+    seeds_of,
 )
 from ctl.errors import UsageError
 from ctl.execute.local import LocalCluster, load, refuse_copy
@@ -84,34 +83,35 @@ def as_sentinel_options(options: dict[str, Any]) -> dict[str, Any]:
     otherwise the sentinels' environment variables and defaults apply.
     """
 
-    def typed(option: str) -> bool:
-        return click.get_current_context().get_parameter_source(option) == ParameterSource.COMMANDLINE
-
-    addr = options["addr"] if typed("addr") else addresses(os.environ.get(ADDRESS_VARIABLE, ""))
+    addr = options["addr"] if is_typed("addr") else addresses(os.environ.get(ADDRESS_VARIABLE, ""))
     directory = os.environ.get(DIRECTORY_VARIABLE) or DEFAULT_DIRECTORY
-    place = options["directory"] if typed("directory") else Path(directory)
-    return {**options, "addr": None if typed("directory") and not typed("addr") else addr, "directory": place}
+    place = options["directory"] if is_typed("directory") else Path(directory)
+    return {
+        **options,
+        "addr": None if is_typed("directory") and not is_typed("addr") else addr,
+        "directory": place,
+    }
 
 
 def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
     """Builds the target from `watch_options`. Raises UsageError if there are no such sentinels.
 
-    A --dir on the command line overrides an address from the environment.
+    The login in a sentinel's URL is for the sentinels, and for the servers too unless they have a --password.
     """
-    given = credentials(options["user"], options["password"])
-    own = given
-    if (password := options["sentinel_password"]) is not None:
-        own = replace(given, user=None, password=password or None)
-    elif given.password and not given.user:
+    seeds = seeds_of(options["addr"])
+    in_url = login_in_urls(seeds, of_nodes=False)
+    own = credentials(options["user"], options["password"], seeds)
+    given = replace(own, user=options["user"], password=options["password"]) if options["password"] else own
+    password = options["sentinel_password"]
+    if in_url.password and not is_typed("sentinel_password"):
+        own = replace(own, user=in_url.user or "default", password=in_url.password)
+    elif password is not None:
+        own = replace(own, user=None, password=password or None)
+    elif own.password and not own.user:
         # A sentinel without a password rejects AUTH with one argument, but accepts it with a user name.
-        own = replace(given, user="default")
-    ctx = click.get_current_context()
-    addr: Addresses | None = options["addr"]
-    from_outside = ctx.get_parameter_source("addr") == ParameterSource.ENVIRONMENT
-    if from_outside and ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE:
-        addr = None
-    if places := ctx.meta.get(PLACES) or addr:
-        return SentinelTarget(Watch(places, options["name"], given, own), None)
+        own = replace(own, user="default")
+    if seeds:
+        return SentinelTarget(Watch(seeds, options["name"], given, own), None)
     cluster = local_sentinels(options["directory"])
     refuse_unfinished(cluster)
     if options["name"] not in (None, cluster.watched):

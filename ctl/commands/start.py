@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, finished_cluster, json_option, run
 from ctl.execute.start import start_nodes
 from ctl.render import machine
@@ -15,7 +16,7 @@ from ctl.render.progress import noting
 
 
 @click.command("start", cls=Verb, example="ctl cluster start 7001")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @directory_option
 @click.option(
     "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
 from ctl.errors import CtlError
 from ctl.execute import local
@@ -20,7 +21,7 @@ ANSWER_TIMEOUT_S = 2.0
 
 
 @click.command("stop", cls=Verb, example="ctl cluster stop 7001")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @directory_option
 @click.option(
     "--timeout",

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
 from ctl.commands.common import Target, Verb
 from ctl.errors import UsageError
@@ -25,7 +26,7 @@ FORGOTTEN = (
 
 
 @click.command("upgrade", cls=Verb, example="ctl cluster upgrade --server valkey-server")
-@click.argument("nodes", nargs=-1, metavar="[NODE]...")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @click.option(
     "--server", help="Switch a local cluster to another server: shoal, redis-server, valkey-server."
 )

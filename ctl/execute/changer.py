@@ -24,7 +24,7 @@ from ctl.execute.fleet import Credentials
 from ctl.execute.local import LocalCluster
 from ctl.plan.wording import SECRETS
 from ctl.snapshot import Address
-from ctl.text import quoted
+from ctl.text import quoted, without_urls
 
 CTL = (sys.executable, "-P", "-m", "ctl.cli", "cluster")
 PLAN = "plan.json"
@@ -118,7 +118,7 @@ class Changer:
             self._refuse_a_second()
             self._plan.unlink(missing_ok=True)
             self._planned += 1
-            told = " ".join(map(quoted, words))
+            told = " ".join(quoted(without_urls(word)) for word in words)
             own = ["--dry-run", "--json", f"--out={self._plan}"]
             return self._planned, await self._call([words[0], *own, *words[1:]], told, typed)
 

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from ctl.commands import common
+from ctl.commands.addresses import address, addresses
 from ctl.errors import CtlError, UsageError
 from ctl.snapshot import Address
 
@@ -60,8 +61,8 @@ def test_a_piped_answer_counts(
 
 
 def test_addresses_as_people_type_them() -> None:
-    assert common.address("7000") == Address("127.0.0.1", 7000)
-    assert common.addresses("7000, [::1]:7001,") == (Address("127.0.0.1", 7000), Address("::1", 7001))
+    assert address("7000") == Address("127.0.0.1", 7000)
+    assert addresses("7000, [::1]:7001,") == (Address("127.0.0.1", 7000), Address("::1", 7001))
     for wrong in ("0", "70000", "host", "host:"):
         with pytest.raises(click.BadParameter):
-            common.address(wrong)
+            address(wrong)

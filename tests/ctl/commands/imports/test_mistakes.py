@@ -28,8 +28,8 @@ def keys_in(target: Any) -> int:
 
 
 def test_a_source_that_is_no_address(target: Any) -> None:
-    said = target("import", "redis://:secret@127.0.0.1:1/0", status=2)
-    assert "import takes no URL" in said
+    said = target("import", "redis://:secret@127.0.0.1:x/0", status=2)
+    assert "a URL needs" in said
     assert "secret" not in said
     assert "needs its port: localhost:6379" in target("import", "localhost", status=2)
     assert "from 1 to 65535" in target("import", "127.0.0.1:99999", status=2)

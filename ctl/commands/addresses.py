@@ -1,0 +1,90 @@
+"""The click types of addresses and node names. Each also accepts a URL.
+
+A URL is reduced to its address here, so no plan, journal or message can hold its password. The login stays in
+click's context, where `login_in_urls` finds it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import NamedTuple, TypeAlias
+
+import click
+
+from ctl.errors import UsageError
+from ctl.snapshot import Address
+from ctl.urls import Url, resembles_url
+
+LOOPBACK = "127.0.0.1"
+SEED_URLS = "ctl.seed-urls"
+"""URLs that select a cluster. They count only if they are used: an argument may override SHOAL_ADDR."""
+NODE_URLS = "ctl.node-urls"
+"""URLs of the nodes that a verb acts on."""
+
+Addresses: TypeAlias = tuple[Address, ...]
+
+
+class Login(NamedTuple):
+    """What URLs say about connecting."""
+
+    user: str | None = None
+    password: str | None = None
+    tls: bool = False
+
+
+def address(text: str | Address) -> Address:
+    """The address of a node to act on. A bare port means this machine."""
+    return text if isinstance(text, Address) else _parse(text, NODE_URLS)
+
+
+def addresses(text: str | Addresses) -> Addresses:
+    """Comma-separated addresses that select a cluster."""
+    return tuple(_parse(each, SEED_URLS) for each in _split(text)) if isinstance(text, str) else text
+
+
+def node_name(text: str) -> str:
+    """A NODE, or several with commas between them. Anything but a URL is left for the plan to look up."""
+    if not resembles_url(text):
+        return text
+    return ",".join(str(address(each)) if resembles_url(each) else each for each in _split(text))
+
+
+def login_in_urls(seeds: Iterable[Address], *, of_nodes: bool = True) -> Login:
+    """The login in the URLs of `seeds` and of the verb's nodes. Raises UsageError if they disagree."""
+    meta = click.get_current_context().meta
+    of_seeds: dict[Address, Url] = meta.get(SEED_URLS, {})
+    urls = [of_seeds[seed] for seed in seeds if seed in of_seeds]
+    if of_nodes:
+        urls += meta.get(NODE_URLS, {}).values()
+    logins = {(url.user, url.password) for url in urls if url.user or url.password}
+    if len(logins) > 1 or len({url.tls for url in urls}) > 1:
+        raise UsageError(
+            "the URLs differ in user, password or TLS", "ctl connects to all nodes in the same way."
+        )
+    user, password = logins.pop() if logins else (None, None)
+    return Login(user, password, any(url.tls for url in urls))
+
+
+def _split(text: str) -> list[str]:
+    """Splits at commas, except those in a URL's login: its parts must not be taken for addresses."""
+    found = []
+    for part in re.split(r",\s*(?=\w+://)", text):
+        login, at, rest = part.rpartition("@")
+        first, *others = rest.split(",")
+        found += [login + at + first, *others]
+    return [each.strip() for each in found if each.strip()]
+
+
+def _parse(text: str, kind: str) -> Address:
+    try:
+        if not resembles_url(text):
+            return Address.parse(f"{LOOPBACK}:{text}" if text.isdecimal() else text)
+        url = Url.parse(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+    if url.db:
+        raise click.BadParameter("the URL selects a database, but only database 0 can be selected here")
+    # click converts the command line before the environment, so the former wins.
+    click.get_current_context().meta.setdefault(kind, {}).setdefault(url.address, url)
+    return url.address
