@@ -60,7 +60,7 @@ class Transport(Protocol):
         """Continues with the requests that waited while the session was blocked."""
 
     def trust(self) -> None:
-        """The client has authenticated: the tighter bounds on its requests are lifted."""
+        """The client has authenticated, or `moves_slots` now: the tighter bounds on requests are lifted."""
 
     def when_sent(self, callback: Callable[[], None]) -> None:
         """Calls `callback` once when all output is sent; never if the connection closes first."""
@@ -171,6 +171,7 @@ class Session:
         "lib_version",
         "local_address",
         "monitors",
+        "moves_slots",
         "name",
         "no_evict",
         "no_touch",
@@ -227,6 +228,7 @@ class Session:
         self.monitors = False  # receives all commands: node.observe.monitor
         self.is_replica = False
         self.from_primary = False
+        self.moves_slots = False  # another node's link for a slot migration: client limits do not apply
         self.blocked: Block | None = None
         self.queue: Queue | None = None  # the open transaction
         self.watch: Watch | None = None

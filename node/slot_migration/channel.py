@@ -22,6 +22,7 @@ class Channel:
         self._heard: list[list[bytes]] = []
         self._changed = trio.Event()
         session.taken = self._take
+        session.moves_slots = True
         session.update_guard()
 
     def is_of(self, session: Session) -> bool:
@@ -51,12 +52,14 @@ class Channel:
         return heard
 
     async def send(self, data: bytes) -> None:
-        """Raises ConnectionLost."""
+        """Raises ConnectionLost if the connection was gone before. A target may close it as soon as it has
+        read the snapshot's end, which is no failure.
+        """
         transport = self._open().transport
         transport.send(data)
         self._settle()
         await trio.lowlevel.checkpoint()
-        while self._open() and transport.output_bytes() > AHEAD_BYTES:
+        while self._session is not None and transport.output_bytes() > AHEAD_BYTES:
             changed = self._changed
             transport.when_sent(self._wake)
             await changed.wait()

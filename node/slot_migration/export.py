@@ -38,8 +38,9 @@ reads wait too. The possible outcomes:
   before we serve (`gossip.confirmation`).
 
 A Valkey target has no probes, rounds or DECLINED, and its grant does not expire. The pause starts when at
-most slot-migration-max-failover-repl-bytes are unsent, and a pause that takes too long ends the migration. We
-wait two seconds before we ask such a target who owns the slots.
+most slot-migration-max-failover-repl-bytes are unsent. It cannot be repeated, so it may last as long as with
+a Valkey source: twice cluster-manual-failover-timeout. After that the migration fails. We wait two seconds
+before we ask such a target who owns the slots.
 
 Source: src/cluster_migrateslots.c of Valkey 9, for the protocol and the texts of failures.
 """
@@ -120,6 +121,7 @@ class Surroundings(Protocol):
 
     def now_ms(self) -> float: ...
     def max_pause_ms(self) -> int: ...
+    def single_pause_ms(self) -> int: ...
     def unsent_max_bytes(self) -> int: ...
     def lag_max_bytes(self) -> int: ...
     def catch_up_ms(self) -> int: ...
@@ -180,6 +182,10 @@ class Export:
                 self._check_limit(self._held_bytes)
         else:
             self._queue_up(data)
+
+    def lacks(self, name: bytes) -> None:
+        """A change cannot be sent, because the target lacks its command."""
+        self.end(State.FAILED, f"The target does not have the command {name.decode('utf-8', 'replace')}")
 
     def _queue_up(self, data: bytes) -> None:
         self._queue.append(data)
@@ -500,7 +506,7 @@ class Export:
 
     def _ask_within_ms(self) -> float:
         """How long into a pause the target may ask for the slots."""
-        return self._node.max_pause_ms() * (ASK_SHARE if self._peer_is_ours else 1)
+        return self._node.max_pause_ms() * ASK_SHARE if self._peer_is_ours else self._node.single_pause_ms()
 
     def _resume(self) -> None:
         """Abandons the pause."""

@@ -3,30 +3,42 @@
 The feed is a sink of server/propagation.py only while a migration runs. A command belongs to the slot of its
 first key (all its keys share one slot). MULTI and EXEC are left out: an import becomes visible all at once,
 and a hand-over never splits a transaction, whose commands run in one turn.
+
+A Redis target skips a command that it lacks, such as a module's, and takes the slots all the same. So its
+commands are known here, and any other command ends the migration.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from gossip.slots import SlotSet, key_slot
 from node.compiled.slot_runs import by_taker
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry
-from node.registry.registry import Table
+from node.registry.registry import Command, Table
 from node.slot_migration.snapshot import encode, select
 
 Take = Callable[[bytes], None]
 Sink = Callable[[int, list[bytes]], None]
 
 
+class Known(NamedTuple):
+    """The commands that a receiver has, in upper case. `on_other` gets the name of one that it lacks."""
+
+    names: frozenset[bytes]
+    on_other: Callable[[bytes], None]
+
+
 class Taker:
     """A receiver of changes, with whether it is an older server and which database it has selected."""
 
-    __slots__ = ("is_older", "selected", "take")
+    __slots__ = ("is_older", "known", "selected", "take")
 
-    def __init__(self, take: Take, is_older: bool) -> None:
+    def __init__(self, take: Take, is_older: bool, known: Known | None) -> None:
         self.take = take
+        self.known = known
         self.is_older = is_older
         self.selected = 0
 
@@ -43,26 +55,35 @@ class Feed:
         self._sinks = sinks
         self._takers: dict[int, Taker] = {}
         self._table = table
+        self._unchecked: dict[bytes, Command] = {}  # the single-key commands that all takers have
 
-    def begin(self, slots: SlotSet, take: Take, reader: FieldExpiry) -> None:
+    def begin(self, slots: SlotSet, take: Take, reader: FieldExpiry, known: Known | None = None) -> None:
         """Starts sending changes to these slots to `take`, encoded in a form that `reader` knows. The
         receiver must have database 0 selected.
         """
-        taker = Taker(take, reader is not FieldExpiry.REDIS)
+        taker = Taker(take, reader is not FieldExpiry.REDIS, known)
         for slot in slots:
             self._takers[slot] = taker
         if self.tell not in self._sinks:
             self._sinks.append(self.tell)
+            self._unchecked = dict(self._table().fast_all)
+        if known is not None:
+            self._unchecked = {name: c for name, c in self._unchecked.items() if name.upper() in known.names}
 
     def end(self, slots: SlotSet) -> None:
         for slot in slots:
             self._takers.pop(slot, None)
+
+    def rest(self) -> None:
+        """Stops being a sink if no migration runs. Call it outside any command: the sink after this one would
+        miss a command that is being propagated.
+        """
         if not self._takers and self.tell in self._sinks:
             self._sinks.remove(self.tell)
 
     def tell_encoded(self, db_index: int, data: bytes) -> None:
         """Like `tell`, for consecutive commands that the compiled data plane has already encoded."""
-        for taker, told in by_taker(data, self._table().fast_all, self._takers):
+        for taker, told in by_taker(data, self._unchecked, self._takers):
             if taker is None:
                 self.tell(db_index, told)
             else:
@@ -74,7 +95,7 @@ class Feed:
         if words[0] in table.fast_all and len(words) > 1:
             slot = key_slot(words[1])
         else:
-            command = table.lookup(words[0])
+            command = table.lookup_declared(words[0])
             if command is not None and command.subcommands is not None and len(words) > 1:
                 command = command.subcommands.get(words[1].upper())
             if command is None or not command.has_keys:
@@ -89,8 +110,11 @@ class Feed:
         taker = self._takers.get(slot)
         if taker is None:
             return
-        known = known_to_older(words) if taker.is_older else words
-        if known is None:
+        sent = known_to_older(words) if taker.is_older else words
+        if sent is None:
+            return
+        if taker.known is not None and sent[0].upper() not in taker.known.names:
+            taker.known.on_other(sent[0].upper())
             return
         taker.select(db_index)
-        taker.take(encode(tuple(known)))
+        taker.take(encode(tuple(sent)))

@@ -1,7 +1,8 @@
-"""Connects to other nodes of the cluster on their client ports, and asks them which slots they own."""
+"""Connects to other nodes of the cluster on their client ports, and asks what they own and understand."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from gossip.member import Member
@@ -16,6 +17,7 @@ from node.resp.stream import LinkError, TlsClient
 from node.slot_migration.ownership import Cluster
 
 TIMEOUT_S = 1.0
+_SKIPPED = re.compile(rb"unexpected_error_replies:(\d+)")
 
 
 class Peers:
@@ -64,11 +66,11 @@ class Peers:
         settings = self._cluster.core.settings
         return member.port_of(second=settings.replicates_by_second_port), self._tls()
 
-    async def connect(self, member: Member) -> Client:
+    async def connect(self, member: Member, timeout_s: float = TIMEOUT_S) -> Client:
         """Raises LinkError, or ReplyError when the password is refused."""
         port, tls = self.way_to(member)
         local_host = self.local_address()
-        client = await Client.connect(member.ip, port, timeout_s=TIMEOUT_S, local_host=local_host, tls=tls)
+        client = await Client.connect(member.ip, port, timeout_s=timeout_s, local_host=local_host, tls=tls)
         if words := self.login(member):
             try:
                 await client.call(*words)
@@ -77,20 +79,42 @@ class Peers:
                 raise
         return client
 
-    async def ask(self, node_id: str, *words: bytes) -> Reply | None:
+    async def ask(self, node_id: str, *words: bytes, timeout_s: float = TIMEOUT_S) -> Reply | None:
         """A node's reply to a command; None if it is unreachable or returns an error."""
         member = self.member(node_id)
         if member is None or not self.may_reach(member):
             return None
         try:
-            async with await self.connect(member) as client:
+            async with await self.connect(member, timeout_s) as client:
                 return await client.call(*words)
         except (LinkError, ReplyError):
             return None
 
+    async def _ask_target(self, node_id: str, *words: bytes) -> Reply | None:
+        """Like `ask`, but waits as long as a migration waits for its target."""
+        return await self.ask(node_id, *words, timeout_s=self._config[directives.REPL_TIMEOUT])
+
+    async def _ask_redis(self, node_id: str, *words: bytes) -> Reply | None:
+        """Like `_ask_target`, but None for Shoal and Valkey, which fail an import that they cannot apply."""
+        member = self.member(node_id)
+        return await self._ask_target(node_id, *words) if member is not None and member.secret else None
+
     async def reader(self, node_id: str) -> FieldExpiry:
         """The format that a node reads. A node that does not say is sent everything, and may refuse it."""
-        return field_expiry_of(await self.ask(node_id, b"HELLO"))
+        return field_expiry_of(await self._ask_target(node_id, b"HELLO"))
+
+    async def known_commands(self, node_id: str) -> frozenset[bytes] | None:
+        """The commands of a Redis node, in upper case; None for other nodes."""
+        names = await self._ask_redis(node_id, b"COMMAND", b"LIST")
+        if not isinstance(names, list):
+            return None
+        return frozenset(name.upper() for name in names if isinstance(name, bytes))
+
+    async def skipped_commands(self, node_id: str) -> int:
+        """How many commands of its primaries and sources a Redis node has skipped; 0 for other nodes."""
+        info = await self._ask_redis(node_id, b"INFO", b"stats")
+        found = _SKIPPED.search(info) if isinstance(info, bytes) else None
+        return int(found[1]) if found else 0
 
     async def withdraw(self, node_id: str, name: bytes) -> bool:
         """Tells a node to cancel an import that it started itself; False if that is not confirmed."""

@@ -6,7 +6,8 @@ requests for the slots are paused and STREAM-EOF is sent, after which the target
 grant, with the outcomes described in `node.slot_migration.export`. Such a grant does not expire. So before we
 ask the target who owns the slots, we tell it to cancel the import, which it can do until it has taken them.
 
-The export fails if the target stalls for repl-timeout, or never catches up with the writes.
+The export fails if the target stalls for repl-timeout, or never catches up with the writes. It also fails
+if a Redis target has skipped a command, which that target only counts and logs.
 
 Source: a migration between two nodes of Redis 8.8, as seen on the wire.
 """
@@ -40,6 +41,7 @@ class PulledExport(Export):
         self._second: Channel | None = None
         self._second_came = trio.Event()
         self._fed_bytes = self._applied_bytes = 0
+        self._skipped_before = 0
         self._hear = channel.hear
 
     @property
@@ -67,6 +69,7 @@ class PulledExport(Export):
         if self._second is None:
             raise Failed("The target did not ask for the snapshot")
         self._to(State.WAITING_TO_SNAPSHOT)
+        self._skipped_before = await self._node.peers.skipped_commands(self.job.target)
         return self._channel
 
     async def _send_snapshot(self, _link: Link) -> None:
@@ -110,6 +113,9 @@ class PulledExport(Export):
         allowed_ms = max(self._node.catch_up_ms(), 2 * (self.job.clock() - self.job.started_ms))
         while self._node.prevent_pause:
             await trio.sleep(PROBE_S)
+        skipped = await self._node.peers.skipped_commands(self.job.target) - self._skipped_before
+        if skipped > 0:
+            raise Failed(f"The target could not run {skipped} of the commands that it was sent: see its log")
         await self._until(self._has_caught_up, allowed_ms / 1000)
         if self.job.ended:
             return

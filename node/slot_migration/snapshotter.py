@@ -17,7 +17,7 @@ from node.persistence.child import unshared_bytes
 from node.persistence.snapshot import SnapshotChild, SnapshotError
 from node.rdb.primitives import FieldExpiry
 from node.slot_migration.export import Export, Failed
-from node.slot_migration.feed import Feed
+from node.slot_migration.feed import Feed, Known
 from node.slot_migration.peers import Peers
 from node.slot_migration.snapshot import snapshot
 
@@ -102,6 +102,7 @@ class Snapshotter:
         """A snapshot of the keys as of now; later changes go to `export.feed`."""
         slots = export.job.slots
         reader = await self._peers.reader(export.job.target)
+        names = await self._peers.known_commands(export.job.target)
         async with self._one:
             whole = forked = None
             if count_in_slots(self._databases, slots) <= INLINE_KEYS_MAX:
@@ -110,7 +111,7 @@ class Snapshotter:
                 while not self._may_fork():
                     await trio.sleep(FORK_WAIT_S)
                 forked = self._in_child(export, reader)
-            self._feed.begin(slots, export.feed, reader)
+            self._feed.begin(slots, export.feed, reader, Known(names, export.lacks) if names else None)
             pieces = Pieces(count_in_slots(self._databases, slots), whole, forked)
             self.has_child = forked is not None
             try:

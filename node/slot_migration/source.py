@@ -212,6 +212,10 @@ class Source:
     def max_pause_ms(self) -> int:
         return self._config[directives.SLOT_MIGRATION_MAX_PAUSE]
 
+    def single_pause_ms(self) -> int:
+        """The longest pause for a target with which a pause cannot be repeated."""
+        return max(self.max_pause_ms(), 2 * self._config[directives.CLUSTER_MANUAL_FAILOVER_TIMEOUT])
+
     def unsent_max_bytes(self) -> int:
         most = self._config[directives.SLOT_MIGRATION_MAX_FAILOVER_REPL_BYTES]
         return 1 << 62 if most < 0 else most
@@ -246,6 +250,7 @@ class Source:
         self._deps.after(0, self._rest)  # the timer also resumes the waiting clients
 
     def _rest(self) -> None:
+        self._feed.rest()
         if not self._exports:
             self._flushes.end()
 

@@ -17,6 +17,7 @@ from click.testing import CliRunner
 
 from ctl.cli import cli
 from forked import ForkedNode
+from migrating import OPTIONS, Node, node_of
 from sanitized import Sanitized
 from waiting import wait_until
 
@@ -199,6 +200,17 @@ def start_node(starter: Starter) -> Callable[..., NodeProcess]:
 @pytest.fixture
 def shoal_node(starter: Starter) -> Callable[..., NodeProcess]:
     return starter.start_ready
+
+
+@pytest.fixture
+def cluster_node(shoal_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Callable[..., Node]:
+    """Starts a node in cluster mode: Shoal, or the peer that `server` names."""
+
+    def start(*arguments: str, server: str = "shoal") -> Node:
+        words = (*OPTIONS, "--enable-debug-command", "yes", *arguments)
+        return node_of(shoal_node(*words) if server == "shoal" else start_peer(server, *words))
+
+    return start
 
 
 @pytest.fixture(scope="module")

@@ -3,50 +3,18 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
 import pytest
 import redis
 
-from gossip.slots import key_slot
+from migrating import OPTIONS, SLOT, Node, attach, fill, form, node_of, standing_still
 from waiting import wait_until
 
-SLOT = key_slot(b"{b}")
-OPTIONS = ("--cluster-enabled", "yes", "--cluster-node-timeout", "5000")
 GONE = (redis.ConnectionError, redis.TimeoutError)
-
-
-class Node(NamedTuple):
-    server: Any
-    client: redis.Redis
-
-    def order(self, *words: object) -> Any:
-        return self.client.execute_command(*words)
-
-    def task(self) -> dict[str, Any]:
-        """The last one of which it tells; nothing when there is none."""
-        told = self.order("CLUSTER MIGRATION", "STATUS", "ALL")
-        return dict(zip(told[0][::2], told[0][1::2], strict=True)) if told else {}
-
-    def keys(self) -> int:
-        """Of SLOT."""
-        return int(self.order("CLUSTER COUNTKEYSINSLOT", SLOT))
-
-
-def node_of(server: Any) -> Node:
-    return Node(server, redis.Redis(port=server.port, protocol=2, decode_responses=True, socket_timeout=60))
-
-
-def join(nodes: list[Node]) -> None:
-    """They are one cluster, and agree whose the slots are."""
-    nodes[1].order("CLUSTER MEET", "127.0.0.1", nodes[0].server.port)
-    for node in nodes:
-        wait_until(lambda node=node: node.client.cluster("INFO")["cluster_state"] == "ok", "a cluster")
 
 
 class Pair(NamedTuple):
@@ -65,20 +33,8 @@ def nodes(start_peer: Callable[..., Any], shoal_node: Callable[..., Any]) -> lis
 @pytest.fixture(params=["from Redis", "from Shoal"])
 def pair(request: pytest.FixtureRequest, nodes: list[Node]) -> Pair:
     source, target = nodes if request.param == "from Redis" else nodes[::-1]
-    source.order("CLUSTER ADDSLOTSRANGE", 0, 8191)
-    target.order("CLUSTER ADDSLOTSRANGE", 8192, 16383)
-    target.order("CLUSTER SET-CONFIG-EPOCH", 2)
-    join([source, target])
+    form(source, target)
     return Pair(source, target)
-
-
-def fill(node: Node, count: int, size: int = 100) -> None:
-    """So many keys of SLOT."""
-    for first in range(0, count, 10_000):
-        with node.client.pipeline(transaction=False) as pipe:
-            for number in range(first, min(first + 10_000, count)):
-                pipe.set(f"{{b}}{number}", "v" * size)
-            pipe.execute()
 
 
 def fetch(pair: Pair) -> str:
@@ -170,15 +126,6 @@ def test_the_target_is_killed(pair: Pair) -> None:
     assert source.keys() == 60_000
 
 
-@contextmanager
-def standing_still(pid: int) -> Iterator[None]:
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(pid, signal.SIGCONT)
-
-
 def slow_snapshot(source: Node) -> None:
     """Redis takes a minute for the snapshot of SLOT, and sends some of it all the time."""
     fill(source, 6000, 20_000)
@@ -230,14 +177,8 @@ def test_a_replica_follows_its_primary_of_redis(
     """Keys that come are those of Redis's replicas only when the slot is; what has left is deleted there."""
     primary, source = nodes
     replica = node_of(shoal_node(*OPTIONS))
-    source.order("CLUSTER ADDSLOTSRANGE", 0, 8191)
-    primary.order("CLUSTER ADDSLOTSRANGE", 8192, 16383)
-    primary.order("CLUSTER SET-CONFIG-EPOCH", 2)
-    join([source, primary])
-    replica.order("CLUSTER MEET", "127.0.0.1", primary.server.port)
-    name = primary.order("CLUSTER MYID")
-    wait_until(lambda: replica.order("CLUSTER REPLICATE", name), "known", not_yet=(redis.ResponseError,))
-    wait_until(lambda: replica.client.info("replication")["master_link_status"] == "up", "it follows")
+    form(source, primary)
+    attach(replica, primary)
     fill(source, 500)
     fetch(Pair(source, primary))
     wait_until(lambda: replica.keys() == 500, "the replica has the slot")

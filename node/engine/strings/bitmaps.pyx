@@ -213,10 +213,23 @@ cdef int bitop(Request request) noexcept nogil:
             else:
                 request.put(&key, VALUE, &made, sizeof(made))
             request.changed(&key, c"$", b"set")
+        if operation in b"1BDE":
+            _propagate_result(request, &key, &few[0] if made == NULL else made.start, size)
         request.reply_integer(size)
     if texts != &on_stack[0]:
         free(texts)
     return 0
+
+
+cdef void _propagate_result(Request request, const Key* key, const char* result, size_t size) noexcept nogil:
+    """Propagates SET or DEL instead of an operation that Valkey and Redis before 8.2 lack."""
+    if not size:
+        request.retell_removal(key)
+        return
+    request.retell(3)
+    request.retell_word(b"SET", 3)
+    request.retell_word(key.name, key.size)
+    request.retell_word(result, size)
 
 
 cdef void _combine(unsigned char* out, size_t size, const Text* texts, int count, char operation) noexcept nogil:

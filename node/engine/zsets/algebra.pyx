@@ -22,6 +22,7 @@ from node.engine.sets.value cimport (
 )
 from node.engine.table cimport find, hash_of, insert, record_at
 from node.engine.zsets.common cimport ALONE, WITH_SCORES, reply_span, store_zset
+from node.engine.zsets.effects cimport propagate_stored
 from node.engine.zsets.value cimport (
     Cursor, Member, Span, BigZset, find_score, is_zset, new_zset, next_member, open_cursor, order_all, zset_length,
 )
@@ -307,10 +308,16 @@ cdef int _store_result(
 ) noexcept nogil:
     cdef Operands operands
     cdef BigZset* result = NULL
+    cdef bint counts = False
     if _read_operands(request, &operands, 2, options, none):
+        counts = operands.sources[0].counts
         result = operation(&operands)
     _close(&operands)
-    return 0 if result == NULL else store_zset(request, 1, result, event)
+    if result != NULL:
+        store_zset(request, 1, result, event)
+        if counts:  # Valkey has no AGGREGATE COUNT
+            propagate_stored(request, 1)
+    return 0
 
 
 cdef int zunion(Request request) noexcept nogil:

@@ -18,6 +18,7 @@ from node.engine.records cimport DOUBLE, new_record
 from node.engine.request cimport REFUSED, Key, Request
 from node.engine.table cimport hash_of, insert
 from node.engine.zsets.common cimport read_zset, store_zset
+from node.engine.zsets.effects cimport propagate_stored
 from node.engine.zsets.geo cimport read_place, read_unit, reply_distance, reply_place
 from node.engine.zsets.geohash cimport RANGES_MAX, Cells, Place, Shape, find_cells, find_centre, is_within, place_of
 from node.engine.zsets.value cimport (
@@ -333,6 +334,8 @@ cdef void _store(Request request, const Search* search, const char* event) noexc
         )
     order_all(stored)
     store_zset(request, search.target, stored, event)
+    if search.shape.corners != NULL:  # Redis has no BYPOLYGON
+        propagate_stored(request, search.target)
 
 
 cdef int _run(Request request, int source, int options, int kind) noexcept nogil:

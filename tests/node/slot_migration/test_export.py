@@ -62,6 +62,9 @@ class FakeNode:
     def max_pause_ms(self) -> int:
         return 100
 
+    def single_pause_ms(self) -> int:
+        return 5000
+
     def unsent_max_bytes(self) -> int:
         return self.unsent
 

@@ -132,7 +132,17 @@ def test_without_a_migration_nobody_is_told(node: Node) -> None:
     feed.begin(SLOTS, lambda _: None, FieldExpiry.REDIS)
     assert len(node.after.sinks) == len(before) + 1
     feed.end(SLOTS)
+    feed.rest()
     assert node.after.sinks == before
+
+
+def test_a_change_that_ends_a_migration_reaches_the_other_sinks(node: Node, client: Any) -> None:
+    feed = Feed(node.after.sinks, lambda: node.table)
+    feed.begin(SLOTS, lambda _: feed.end(SLOTS), FieldExpiry.REDIS)
+    propagated: list[list[bytes]] = []
+    node.after.sinks.append(lambda _db, words: propagated.append(words))
+    client.call("SET", KEY, "v")
+    assert propagated == [[b"SET", KEY, b"v"]]
 
 
 # What is staged

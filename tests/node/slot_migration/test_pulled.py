@@ -109,6 +109,9 @@ class FakeNode:
     def hold(self, _slots: SlotSet, *, reads: bool) -> None:
         self.did.append("hold all" if reads else "hold writes")
 
+    async def skipped_commands(self, _target: str) -> int:
+        return 0
+
     async def withdraw(self, _target: str, _name: bytes) -> bool:
         self.did.append("withdraw")
         return self.withdrawn
