@@ -55,7 +55,7 @@ class ClientEviction:
 
 
 def _counts(session: Session) -> bool:
-    return not (session.is_replica or session.from_primary or session.closing)
+    return not (session.is_replica or session.from_primary or session.moves_slots or session.closing)
 
 
 def kept_bytes(session: Session) -> int:

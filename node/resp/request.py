@@ -36,6 +36,7 @@ from node.base.tokens import split_words
 from node.compiled.words import LongWord, take_words
 
 MAX_INLINE_BYTES = 64 * 1024
+MAX_BULK_BYTES = 512 * 1024 * 1024
 MAX_HEADER_BYTES = 64 * 1024
 MAX_ARGUMENT_COUNT = 2**31 - 1
 MAX_UNAUTHENTICATED_ARGUMENTS = 10
@@ -80,7 +81,7 @@ class RequestParser:
         "max_bulk_bytes",
     )
 
-    def __init__(self, max_bulk_bytes: int = 512 * 1024 * 1024) -> None:
+    def __init__(self, max_bulk_bytes: int = MAX_BULK_BYTES) -> None:
         self.max_bulk_bytes = max_bulk_bytes
         self.authenticated = True
         self.error: bytes | None = None

@@ -28,7 +28,7 @@ from node.compiled.words import LongWord
 from node.config.special import BufferLimit
 from node.observe.stats import Stats
 from node.resp.encode import error
-from node.resp.request import Request, RequestParser
+from node.resp.request import MAX_BULK_BYTES, Request, RequestParser
 from node.session.held import HeldReplies
 from node.session.session import Session
 from node.tls.socket import TlsSocket
@@ -212,7 +212,8 @@ class Connection:
             self.session.last_seen_ms = self._host.now_ms()  # a loading replica sends empty lines
             self._read_bytes = READ_BIG_BYTES  # only for a long request: so many short ones would stall us
             # The rest after a complete request is less than a chunk, and so below any limit.
-            if parser.is_waiting and parser.pending_bytes() > self._host.query_buffer_limit_bytes():
+            limited = parser.is_waiting and not self.session.moves_slots
+            if limited and parser.pending_bytes() > self._host.query_buffer_limit_bytes():
                 self._host.query_limit_exceeded(self.session)
                 self.fail("the query buffer limit was exceeded")
         if parser.error is not None:
@@ -537,6 +538,8 @@ class Connection:
 
     def trust(self) -> None:
         self.parser.authenticated = True
+        if self.session.moves_slots:
+            self.parser.max_bulk_bytes = max(self.parser.max_bulk_bytes, MAX_BULK_BYTES)
 
     def when_sent(self, callback: Callable[[], None]) -> None:
         if self._out or self._unsent or self._held:

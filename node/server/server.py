@@ -294,7 +294,7 @@ class Server:
         return self._config[directives.CLIENT_QUERY_BUFFER_LIMIT]
 
     def output_limit(self, session: Session) -> BufferLimit:
-        if session.is_replica:
+        if session.is_replica or session.moves_slots:
             return replica_output_limit(self._config)
         limits = self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT]
         return limits.normal if session.subscriptions is None else limits.pubsub
@@ -319,7 +319,7 @@ class Server:
             return
         for session in self._clients:
             waits = session.blocked is not None or session.subscriptions is not None
-            spared = waits or session.is_replica or session.from_primary
+            spared = waits or session.is_replica or session.from_primary or session.moves_slots
             if not spared and self._clock.now_ms - session.last_seen_ms > timeout_ms:
                 self._log.verbose("Closing idle client")
                 session.transport.close(after_output=False)

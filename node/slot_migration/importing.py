@@ -60,6 +60,8 @@ class Import:
         self._waits = 0  # numbers the waits for replicas: only the latest one counts
         self.heard_ms = node.now_ms()
         session.taken, session.taken_together = self.take, self.take_ordinary
+        session.moves_slots = True
+        session.transport.trust()
         session.update_guard()
 
     def is_of(self, session: Session) -> bool:

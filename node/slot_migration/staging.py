@@ -5,7 +5,8 @@ an import fails or the process exits, its keys need not be picked out of other d
 slots' tables are moved as a whole (`Database.absorb`), in a time that depends on the number of slots, not of
 keys.
 
-The source's commands run here like a primary's on a replica: a key expires only when the source says so.
+The source's commands run here like a primary's on a replica: a key expires only when the source says so,
+internal forms of commands are accepted, and neither the limits nor the rights of a client apply.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.registry.registry import Command, Table
 from node.session.call import Call
-from node.session.session import Session
+from node.session.session import Gone, Session
 
 Propagate = Callable[[int, list[bytes]], None]
 """Propagates a command, with its database, to replicas and the AOF."""
@@ -55,6 +56,9 @@ class Staging:
         for slot in slots:
             self._served[slot] = 1
         self._call = Call(self.databases, changes, self._served, 0)
+        self._source = Session(0, self._call, Gone(), b"", b"")  # the session that commands see
+        self._source.from_primary = True
+        del self._call.session  # set only while a command runs, so that no cycle keeps the keys alive
 
     def __contains__(self, slot: int) -> bool:
         return bool(self._served[slot])
@@ -94,7 +98,7 @@ class Staging:
 
     def _call_of(self, session: Session) -> Call:
         call, index = self._call, session.call.db.index
-        call.session = session
+        call.session = self._source
         call.now_ms = session.call.now_ms
         call.db = self.databases[index]
         call.db.limits = self._live[index].limits

@@ -1,0 +1,137 @@
+"""The target of an atomic migration applies its source's commands as a replica applies its primary's."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from migrating import REDIS, SHOAL, VALKEY, Node, fill, form, moving, outcome, standing_still, start_move
+from waiting import wait_until
+
+Start = Callable[..., Node]
+BOTH_PROTOCOLS = pytest.mark.parametrize("pulled", [False, True], ids=["sent", "pulled"])
+
+
+def now_ms(node: Node) -> int:
+    seconds, microseconds = node.client.time()
+    return int(seconds * 1000 + microseconds // 1000)
+
+
+@BOTH_PROTOCOLS
+def test_a_slot_with_a_live_producer_moves(cluster_node: Start, pulled: bool) -> None:
+    source, target = cluster_node(), cluster_node()
+    form(source, target)
+    with moving(source, target, pulled=pulled):
+        given = source.order("XADD", "{b}s", "IDMP", "p", "1", "*", "f", "v")
+        derived = source.order("XADD", "{b}s", "IDMPAUTO", "p", "*", "f", "w")
+    assert outcome(source)["state"] == "success"
+    assert target.order("XADD", "{b}s", "IDMP", "p", "1", "*", "f", "v") == given
+    assert target.order("XADD", "{b}s", "IDMPAUTO", "p", "*", "f", "w") == derived
+    assert target.client.xlen("{b}s") == 2
+
+
+def test_a_slot_with_a_live_producer_moves_from_redis(cluster_node: Start) -> None:
+    source, target = cluster_node(server=REDIS), cluster_node()
+    form(source, target)
+    fill(source, 10)
+    source.client.config_set("rdb-key-save-delay", 100_000)
+    start_move(source, target, pulled=True)
+    wait_until(lambda: source.task().get("state") == "send-bulk-and-stream", "the snapshot has begun")
+    given = source.order("XADD", "{b}s", "IDMP", "p", "1", "*", "f", "v")
+    assert outcome(target)["state"] == "success"
+    assert target.order("XADD", "{b}s", "IDMP", "p", "1", "*", "f", "v") == given
+
+
+@BOTH_PROTOCOLS
+def test_the_targets_limits_for_clients_do_not_apply(cluster_node: Start, pulled: bool) -> None:
+    limits = (
+        "--proto-max-bulk-len",
+        "1mb",
+        "--client-query-buffer-limit",
+        "1mb",
+        "--maxmemory-clients",
+        "1mb",
+    )
+    source, target = cluster_node(), cluster_node(*limits)
+    form(source, target)
+    source.client.set("{b}big", "v" * 5_000_000)
+    with moving(source, target, pulled=pulled):
+        source.client.append("{b}big", "w")
+        source.client.setrange("{b}grown", 2_000_000, "w")
+    assert outcome(source)["state"] == "success"
+    assert (target.client.strlen("{b}big"), target.client.strlen("{b}grown")) == (5_000_001, 2_000_001)
+
+
+def test_the_sources_limits_for_clients_do_not_apply(cluster_node: Start) -> None:
+    """A target that pulls slots is a client of the source."""
+    source, target = cluster_node(), cluster_node()
+    form(source, target)
+    fill(source, 40, 500_000)
+    source.client.config_set("client-output-buffer-limit", "normal 10kb 0 0", "maxmemory-clients", "100kb")
+    start_move(source, target, pulled=True)
+    assert outcome(source)["state"] == "success"
+
+
+def test_the_sources_user_needs_no_rights_to_keys(cluster_node: Start) -> None:
+    source = cluster_node("--masteruser", "mover", "--masterauth", "secret")
+    target = cluster_node()
+    target.order("ACL", "SETUSER", "mover", "on", ">secret", "+cluster")
+    form(source, target)
+    source.client.rpush("{b}l", 2, 1)
+    with moving(source, target, pulled=False):
+        source.client.mset({"{b}w1": 2, "{b}w2": 1})
+        source.client.sort("{b}l", by="{b}w*", store="{b}sorted")
+    assert outcome(source)["state"] == "success"
+    assert target.client.lrange("{b}sorted", 0, -1) == ["2", "1"]
+
+
+@BOTH_PROTOCOLS
+def test_keys_and_fields_expire_only_when_the_source_says_so(cluster_node: Start, pulled: bool) -> None:
+    source, target = cluster_node(), cluster_node()
+    form(source, target)
+    with moving(source, target, pulled=pulled), standing_still(target.server.process.pid):
+        with source.client.pipeline() as transaction:
+            transaction.set("{b}k", "v", px=50).append("{b}k", "w").persist("{b}k")
+            transaction.hset("{b}h", "f", 1).hpexpire("{b}h", 50, "f").hincrby("{b}h", "f", 1)
+            transaction.hpersist("{b}h", "f").execute()
+        expiry_ms = now_ms(source) + 50
+        wait_until(lambda: now_ms(source) > expiry_ms, "the expiry times have passed")
+    assert outcome(source)["state"] == "success"
+    assert (target.client.get("{b}k"), target.client.hget("{b}h", "f")) == ("vw", "2")
+
+
+@BOTH_PROTOCOLS
+def test_a_target_that_holds_back_writes_of_clients_imports(cluster_node: Start, pulled: bool) -> None:
+    source, target = cluster_node(), cluster_node("--min-replicas-to-write", "1")
+    form(source, target)
+    target.order("CLIENT", "PAUSE", 60_000, "WRITE")
+    with moving(source, target, pulled=pulled):
+        source.client.set("{b}k", "v")
+    assert outcome(source)["state"] == "success"
+    assert target.client.get("{b}k") == "v"
+
+
+@pytest.mark.parametrize("server", [SHOAL, VALKEY])
+def test_a_target_that_is_late_for_the_hand_over_gets_the_slot(cluster_node: Start, server: str) -> None:
+    source, target = cluster_node(), cluster_node(server=server)
+    form(source, target)
+    source.client.set("{b}k", "v")
+    with moving(source, target, pulled=False), standing_still(target.server.process.pid):
+        source.order("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+        late_ms = now_ms(source) + 500
+        wait_until(lambda: now_ms(source) > late_ms, "the target is late")
+    assert outcome(source)["state"] == "success"
+    assert target.client.get("{b}k") == "v"
+
+
+def test_changes_are_sent_when_their_command_is_disabled_for_clients(cluster_node: Start) -> None:
+    disabled = ("--rename-command", "DEL", "", "--rename-command", "PEXPIREAT", "")
+    source, target = cluster_node(*disabled), cluster_node(*disabled)
+    form(source, target)
+    source.client.mset({"{b}gone": "v", "{b}timed": "v"})
+    with moving(source, target, pulled=False):
+        source.client.getdel("{b}gone")
+        source.client.expire("{b}timed", 1000)
+    assert outcome(source)["state"] == "success"
+    assert (target.client.exists("{b}gone"), target.client.ttl("{b}timed") > 0) == (0, True)
