@@ -45,15 +45,9 @@ def test_a_slot_with_a_live_producer_moves_from_redis(cluster_node: Start) -> No
 
 @BOTH_PROTOCOLS
 def test_the_targets_limits_for_clients_do_not_apply(cluster_node: Start, pulled: bool) -> None:
-    limits = (
-        "--proto-max-bulk-len",
-        "1mb",
-        "--client-query-buffer-limit",
-        "1mb",
-        "--maxmemory-clients",
-        "1mb",
-    )
-    source, target = cluster_node(), cluster_node(*limits)
+    source, target = cluster_node(), cluster_node()
+    for limit in ("proto-max-bulk-len", "client-query-buffer-limit", "maxmemory-clients"):
+        target.client.config_set(limit, "1mb")
     form(source, target)
     source.client.set("{b}big", "v" * 5_000_000)
     with moving(source, target, pulled=pulled):
