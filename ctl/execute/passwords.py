@@ -108,6 +108,7 @@ class Rotation:
         self._new = frozenset((step.password,))
         self._old = frozenset(each for hashes in step.before.values() for each in hashes) - self._new
         self._started = trio.current_time()
+        self._planned = self._started - (time.time() - step.since_s)  # the plan may be another process's
 
     async def add(self) -> None:
         """Makes the reachable nodes accept the new password too."""
@@ -252,7 +253,7 @@ class Rotation:
         """
         if passwords == self._new:
             return []
-        age_s = time.time() - self._step.since_s
+        age_s = trio.current_time() - self._planned
         own, lines = await self._clients(node)
         mark = self._site.marks.get(node, own)
         return [line for line in lines if is_before(line, mark, age_s, self._step.user)]

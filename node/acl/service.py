@@ -309,8 +309,11 @@ class Acl:
         return denial
 
     def _note(self, session: Session, reason: Reason, context: Context, what: bytes, user: bytes) -> None:
-        now_ms = self._clock.now_ms
-        self.log.add(reason, context, what, user, client_line(session, now_ms), now_ms)
+        self.log.add(reason, context, what, user, self.client_line(session), self._clock.now_ms)
+
+    def client_line(self, session: Session) -> bytes:
+        """The session's line of CLIENT LIST."""
+        return client_line(session, self._clock.steady_ms)
 
     # Changes
 

@@ -156,7 +156,7 @@ class Parts:
         return run is not None and run.session is session
 
     def _after_ms(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
-        return self.timers.at(self.clock.update() + delay_ms, callback)
+        return self.timers.at(self.clock.update_steady() + delay_ms, callback)
 
     def _role_letter(self) -> str:
         if self.as_sentinel:

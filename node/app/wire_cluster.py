@@ -52,7 +52,7 @@ class DataHost:
         return int(self._replication.stream.replid[:16], 16) or 1
 
     def data_age_ms(self, now_ms: int) -> int | None:  # noqa: ARG002 - the core's clock is not replication's
-        return self._replication.data_age_ms(self._clock.update())
+        return self._replication.data_age_ms(self._clock.update_steady())
 
     def has_data(self) -> bool:
         return self._replication.has_data()
@@ -103,7 +103,7 @@ def cluster_deps(parts: Parts) -> ClusterDeps:
         parts.transactions.recheck()
 
     def pause_writes(duration_ms: int) -> None:
-        until_ms = clock.update() + duration_ms
+        until_ms = clock.update_steady() + duration_ms
         clients.pause("failover", until_ms, all_commands=False)
         replication.hold_offset(until_ms)
 

@@ -26,7 +26,7 @@ def make_eviction(parts: Parts) -> Eviction:
         parts.accesses,
         parts.reactor.before_turn,
         parts.after.apply_expired,
-        lambda ms, work: parts.timers.at(parts.clock.update() + ms, work),
+        lambda ms, work: parts.timers.at(parts.clock.update_steady() + ms, work),
         parts.is_replica,
         lambda: _may_evict(parts),
         lambda: _not_counted_bytes(parts),

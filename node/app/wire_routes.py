@@ -32,11 +32,11 @@ def _follow_routes(parts: Parts, cluster: Cluster) -> None:
         parts.slot_counters.forget(slots.__contains__)
     router = cluster.router
     if parts.blocking.key_count:
-        parts.timers.at(parts.clock.now_ms, lambda: end_lost_waits(parts.blocking, router))
+        parts.timers.at(parts.clock.steady_ms, lambda: end_lost_waits(parts.blocking, router))
     if parts.pubsub.has_shard_channels:
-        parts.timers.at(parts.clock.now_ms, lambda: parts.pubsub.leave_slots(router.keeps_channels))
+        parts.timers.at(parts.clock.steady_ms, lambda: parts.pubsub.leave_slots(router.keeps_channels))
     if parts.tracking.has_keys:
-        parts.timers.at(parts.clock.now_ms, lambda: parts.tracking.leave_slots(router.keeps_channels))
+        parts.timers.at(parts.clock.steady_ms, lambda: parts.tracking.leave_slots(router.keeps_channels))
 
 
 def _let_faults_reach(parts: Parts) -> None:

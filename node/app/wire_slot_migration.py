@@ -29,7 +29,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
     after, clock, replication, snapshots = parts.after, parts.clock, parts.replication, parts.snapshots
 
     def later(delay_ms: int, callback: Callable[[], None]) -> None:
-        parts.timers.at(clock.update() + delay_ms, callback)
+        parts.timers.at(clock.update_steady() + delay_ms, callback)
 
     def start(task: Callable[[], Awaitable[None]]) -> None:
         migrations.start(task)

@@ -21,7 +21,7 @@ def next_second() -> float:
 
 
 class Timers(Timetable):
-    """Runs callbacks when they are due. Times are Unix time in milliseconds."""
+    """Runs callbacks when they are due. Times are steady time in milliseconds (`Clock`)."""
 
     def __init__(self, clock: Clock, settle: Callable[[], None]) -> None:
         super().__init__()
@@ -46,9 +46,9 @@ class Timers(Timetable):
     async def run(self) -> None:
         """The task; runs until cancelled."""
         while True:
-            if self.run_due(self._clock.update()):
+            if self.run_due(self._clock.update_steady()):
                 self._settle()
-            now_ms = self._clock.update()
+            now_ms = self._clock.update_steady()
             wait_s = max(0.0, (self.will_wake(now_ms) - now_ms) / 1000)
             with trio.move_on_after(wait_s) as self._sleep:
                 await trio.sleep_forever()

@@ -82,7 +82,7 @@ class LongReplies:
         return Block(POSTPONED, None, lambda: b"", lambda: waiting.pop(session), may_time_out=False)
 
     def _later(self, name: Hashable) -> None:
-        self._timers.at(self._clock.update() + 1, lambda: self._work(name))
+        self._timers.at(self._clock.update_steady() + 1, lambda: self._work(name))
 
     def _work(self, name: Hashable) -> None:
         building = self._in_progress[name]

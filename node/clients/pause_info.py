@@ -33,7 +33,7 @@ class PauseInfo:
         self._reason, self._actions = _REASONS.get(reason, reason), "all" if is_all else "write"
 
     def _left_ms(self) -> int:
-        return self._until_ms and max(0, self._until_ms - self._clock.now_ms)
+        return self._until_ms and max(0, self._until_ms - self._clock.steady_ms)
 
     def fields(self) -> Sources:
         return {

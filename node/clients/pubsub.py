@@ -239,7 +239,7 @@ class PubSub:
     def _hold_back(self, session: Session) -> None:
         """Defers the session's next request to a later turn, so that others run and messages get sent."""
         if not self._held_back:
-            self._timers.at(self._clock.now_ms, self._go_on)
+            self._timers.at(self._clock.steady_ms, self._go_on)
         if session.deny_blocking or session.from_primary or session.blocked is not None:
             return
         self._held_back.append(session)

@@ -37,7 +37,7 @@ class Clients:
     """
 
     def __init__(self, clock: Clock, guards: Guards, timers: Timers) -> None:
-        self._clock = clock
+        self.clock = clock
         self._guards = guards
         self._timers = timers
         self._timer: Timer | None = None
@@ -54,6 +54,7 @@ class Clients:
         return iter(list(self.sessions.values()))
 
     def add(self, session: Session) -> None:
+        session.created_ms = session.last_seen_ms = self.clock.steady_ms
         self.sessions[session.id] = session
 
     def remove(self, session: Session) -> None:
@@ -70,7 +71,8 @@ class Clients:
         if block.kind != POSTPONED or block.retry:  # otherwise the request is running, over several turns
             self.blocked[session.id] = session
         if block.deadline_ms is not None:
-            block.timer = self._timers.at(block.deadline_ms, lambda: self._time_out(session, block))
+            due_ms = self.clock.steady_after(block.deadline_ms - session.call.now_ms)
+            block.timer = self._timers.at(due_ms, lambda: self._time_out(session, block))
 
     def unblock(self, session: Session, reply: bytes) -> None:
         """Replies to a blocked session and resumes it."""
@@ -108,9 +110,11 @@ class Clients:
     # Pausing
 
     def pause(self, reason: str, until_ms: int, all_commands: bool) -> None:
-        """Holds requests back; a second pause for the same reason never shortens or softens the first."""
+        """Holds requests back until a steady time. A second pause for the same reason never shortens or
+        softens the first.
+        """
         held = self._pauses.get(reason)
-        if held is not None and held.until_ms > self._clock.now_ms:
+        if held is not None and held.until_ms > self.clock.steady_ms:
             until_ms = max(until_ms, held.until_ms)
             all_commands = all_commands or held.all_commands
         self._pauses[reason] = Pause(until_ms, all_commands)
@@ -122,7 +126,7 @@ class Clients:
 
     def paused(self) -> Pause | None:
         """The active pauses, merged into one."""
-        held = [pause for pause in self._pauses.values() if pause.until_ms > self._clock.now_ms]
+        held = [pause for pause in self._pauses.values() if pause.until_ms > self.clock.steady_ms]
         if not held:
             return None
         return Pause(max(p.until_ms for p in held), any(p.all_commands for p in held))
@@ -144,7 +148,7 @@ class Clients:
         )
 
     def _pauses_changed(self) -> None:
-        now_ms = self._clock.update()
+        now_ms = self.clock.update_steady()
         self._pauses = {why: pause for why, pause in self._pauses.items() if pause.until_ms > now_ms}
         if self._timer is not None:
             self._timer.cancel()

@@ -177,7 +177,7 @@ class Tracking:
         self._shrink()
 
     def _later(self, work: Callable[[], None]) -> None:
-        self._timers.at(self._clock.update() + 1, work)
+        self._timers.at(self._clock.update_steady() + 1, work)
 
     # Slots move
 

@@ -40,7 +40,7 @@ from gossip.messages import Message, MessageType, Ping, type_of
 from gossip.settings import Host
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
-from node.base.clock import SteadyClock
+from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.cluster.bus import Bus, Secure
 from node.cluster.endpoints import audience
@@ -90,7 +90,7 @@ class Cluster:
     ) -> None:
         self._config = config
         self._log = log
-        self._clock = SteadyClock()
+        self._clock = Clock()
         self._deps = deps
         self._sleep: trio.CancelScope | None = None
         self._due_ms = 0  # until when the timekeeper sleeps
@@ -102,7 +102,7 @@ class Cluster:
         self._published: list[tuple[bytes, bytes, bool]] = []  # this turn's messages for other nodes
         self._written = trio.Event()  # set when nodes.conf has changed
         self._file = NodesFile(config.resolve(config[directives.CLUSTER_CONFIG_FILE]), deps.before_sync)
-        now_ms = self._clock.now_ms()
+        now_ms = self._clock.update_steady()
         state = self._file.load(now_ms, rng)
         if state is None:
             state = ClusterState.fresh(rng)
@@ -151,14 +151,19 @@ class Cluster:
         self.carry_out()
 
     def now_ms(self) -> int:
-        """The core's time."""
-        return self._clock.now_ms()
+        """The core's time, which is steady time."""
+        return self._clock.update_steady()
+
+    def unix_ms(self, core_ms: int) -> int:
+        """A time of the core as Unix time, for showing it; 0, which means never, stays 0."""
+        self._clock.update()
+        return core_ms and core_ms + self._clock.stepped_ms
 
     # Events, passed to the core
 
     def wake(self) -> None:
         """Called when time has passed: a stopped primary must not serve what waits in its sockets."""
-        if self.core.woke_up(self._clock.now_ms()):
+        if self.core.woke_up(self._clock.update_steady()):
             self.carry_out()
 
     def hear(self) -> None:
@@ -170,7 +175,7 @@ class Cluster:
         if not self._running:
             return
         self.bus.hear()
-        now_ms = self._clock.now_ms()
+        now_ms = self._clock.update_steady()
         if now_ms >= self.core.next_deadline_ms():
             self.core.tick(now_ms)
             self.carry_out()
@@ -200,7 +205,7 @@ class Cluster:
 
     def _ask(self, what: Callable[[Core, int], T]) -> T:
         try:
-            return what(self.core, self._clock.now_ms())
+            return what(self.core, self._clock.update_steady())
         except ClusterError as refused:
             raise CommandError(f"{refused.code} {refused}".encode()) from None
 
@@ -209,35 +214,35 @@ class Cluster:
         if self._turn_is_open or self._put_off or self._published:
             if self._published:
                 published, self._published = self._published, []
-                self.core.publish(published, self._clock.now_ms())
+                self.core.publish(published, self._clock.update_steady())
             self.carry_out()
             self._turn_is_open = False
 
     def accepted(self, peer_ip: str, local_ip: str) -> LinkId:
-        link = self.core.accepted(peer_ip, local_ip, self._clock.now_ms())
+        link = self.core.accepted(peer_ip, local_ip, self._clock.update_steady())
         self.carry_out()
         return link
 
     def opened(self, link: LinkId) -> None:
-        self.core.link_opened(link, self._clock.now_ms())
+        self.core.link_opened(link, self._clock.update_steady())
         self.carry_out()
 
     def failed(self, link: LinkId, *, refused: bool) -> None:
-        self.core.link_failed(link, self._clock.now_ms(), refused=refused)
+        self.core.link_failed(link, self._clock.update_steady(), refused=refused)
         self.carry_out()
 
     def closed(self, link: LinkId) -> None:
-        self.core.link_closed(link, self._clock.now_ms())
+        self.core.link_closed(link, self._clock.update_steady())
         self.carry_out()
 
     def received(self, link: LinkId, message: Message) -> None:
         if (self.cut and self._is_lost(link, message)) or type_of(message) == self.dropped_type:
             return
-        self.core.receive(link, message, self._clock.now_ms())
+        self.core.receive(link, message, self._clock.update_steady())
         self.carry_out()
 
     def bad_frame(self, link: LinkId, problem: str) -> None:
-        self.core.bad_frame(link, problem, self._clock.now_ms())
+        self.core.bad_frame(link, problem, self._clock.update_steady())
         self.carry_out()
 
     def publish(self, channel: bytes, message: bytes, sharded: bool) -> None:
@@ -251,13 +256,13 @@ class Cluster:
             with trio.move_on_after(self._wait_s()) as self._sleep:
                 await trio.sleep_forever()
             self._sleep = None
-            now_ms = self._clock.now_ms()
+            now_ms = self._clock.update_steady()
             if now_ms >= self.core.next_deadline_ms():
                 self.core.tick(now_ms)
                 self.carry_out()
 
     def _wait_s(self) -> float:
-        return max(0, self._due_ms - self._clock.now_ms()) / 1000
+        return max(0, self._due_ms - self._clock.update_steady()) / 1000
 
     async def _sync_behind(self) -> None:
         """Syncs what was written without a sync, and closes old versions."""
@@ -347,7 +352,7 @@ class Cluster:
             case OldKeysFound(slots=slots):
                 deps.compare_old_keys(slots)
             case PauseWrites(until_ms=until_ms):
-                deps.pause_writes(until_ms - self._clock.now_ms())
+                deps.pause_writes(until_ms - self._clock.update_steady())
             case ResumeWrites():
                 deps.resume_writes()
             case FlushAll():

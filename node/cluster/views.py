@@ -71,7 +71,13 @@ def node_lines(cluster: Cluster, members: Iterable[Member], told: Audience) -> l
     state, is_copy = cluster.core.state, bool(cluster.core.copies.original)
     lines = []
     for member in members:
-        record = replace(record_of(state, member), ip=told.ip(member), port=told.port(member))
+        record = replace(
+            record_of(state, member),
+            ip=told.ip(member),
+            port=told.port(member),
+            ping_sent_ms=cluster.unix_ms(member.ping_sent_ms),
+            pong_received_ms=cluster.unix_ms(member.pong_received_ms),
+        )
         if is_copy and not member.myself:
             record = replace(record, flags=record.flags | NodeFlag.NOADDR, ip="", port=0, bus_port=0)
         lines.append(node_line(record))
@@ -169,7 +175,8 @@ def links(cluster: Cluster) -> list[LinkView]:
             continue
         waiting = cluster.bus.send_buffer_bytes(link.id)
         events = "rw" if waiting else "r"
-        found.append(LinkView(not link.inbound, link.member.node_id, link.created_ms, events, waiting))
+        created_ms = cluster.unix_ms(link.created_ms)
+        found.append(LinkView(not link.inbound, link.member.node_id, created_ms, events, waiting))
     return sorted(found, key=lambda link: (link.node_id, not link.outbound))
 
 

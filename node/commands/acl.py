@@ -13,7 +13,6 @@ from node.acl.service import Acl
 from node.acl.user import User
 from node.base.errors import CommandError
 from node.clients.long_replies import LongReplies
-from node.compiled.client_lines import client_line
 from node.registry.args import integer
 from node.registry.help import help_reply
 from node.registry.registry import Command, Table
@@ -83,7 +82,7 @@ def _logins(acl: Acl, user: User, call: Call) -> bytes:
             (bulk(b"password"), bulk(password)),
             (bulk(b"clients"), array([number(client.id) for client in clients])),
             (bulk(b"last-login"), number(last.at_ms if last else 0)),
-            (bulk(b"last-client"), bulk(client_line(last.session, call.now_ms) if last else b"")),
+            (bulk(b"last-client"), bulk(acl.client_line(last.session) if last else b"")),
         ]
         told.append(call.reply.map(fields))
     return array(told)

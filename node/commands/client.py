@@ -60,11 +60,11 @@ def id_(call: Call, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|INFO", arity=2, group="connection", since="6.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", tips=("nondeterministic_output",),
+    complexity="O(1)", tips=("nondeterministic_output",), needs=Clients,
 )  # fmt: skip
-def info(call: Call, argv: list[bytes]) -> bytes:
+def info(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
     """Describes this connection."""
-    return call.reply.verbatim(client_line(call.session, call.now_ms, argv) + b"\n")
+    return call.reply.verbatim(client_line(call.session, clients.clock.steady_ms, argv) + b"\n")
 
 
 @command(
@@ -73,7 +73,7 @@ def info(call: Call, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
     """Describes open connections."""
-    caller, now_ms, encoder = call.session, call.now_ms, call.reply
+    caller, now_ms, encoder = call.session, clients.clock.steady_ms, call.reply
     if len(argv) == 2:
         candidates, fits = list(clients.sessions.values()), None
     else:
@@ -222,7 +222,7 @@ def kill(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
             raise CommandError(b"ERR No such client")
         _kill(killed, caller)
         return OK
-    asked = Asked(caller, acl, call.now_ms)
+    asked = Asked(caller, acl, clients.clock.steady_ms)
     candidates, fits = chosen(clients, asked, argv[2:], skip_me=True, not_an_id=NOT_POSITIVE_ID)
     killed = list(filter(fits, candidates))
     _kill(killed, caller)
@@ -254,7 +254,7 @@ def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
         raise CommandError(b"ERR timeout is negative")
     if timeout_ms > INT64_MAX - call.now_ms:
         raise CommandError(b"ERR timeout is out of range")
-    clients.pause(PAUSED_BY_CLIENT, call.now_ms + timeout_ms, all_commands=mode == b"ALL")
+    clients.pause(PAUSED_BY_CLIENT, clients.clock.steady_after(timeout_ms), all_commands=mode == b"ALL")
     return OK
 
 

@@ -159,7 +159,7 @@ def get(hot_keys: HotKeys, access: ClusterAccess, call: Call, _argv: list[bytes]
         (b"sample-ratio", number(wanted.sample_ratio)),
         (b"selected-slots", array([_range(first, last) for first, last in slots.ranges()])),
         *_totals(tracked),
-        (b"collection-start-time-unix-ms", number(tracked.since_ms)),
+        (b"collection-start-time-unix-ms", number(tracked.since_unix_ms)),
         (b"collection-duration-ms", number(hot_keys.elapsed_ms(tracked))),
     ]
     if costs.by_time is not None:

@@ -182,7 +182,7 @@ cdef class Entrance:
         connection = _copy(self._model)
         session = _copy(<object> read(connection, at.connection_session))
         call = _copy(<object> read(session, at.session_call))
-        number, now_ms = next(self._next_ids), self._clock.now_ms
+        number, now_ms = next(self._next_ids), self._clock.steady_ms
         write(connection, at.connection_fd, fd)
         write(connection, at.connection_session, session)
         write(connection, own.parser, _copy(<object> read(connection, own.parser)))
@@ -195,7 +195,7 @@ cdef class Entrance:
         write(session, at.session_seen, now_ms)
         write(call, own.session, session)
         write(call, at.call_db, (<list> read(call, own.databases))[0])
-        write(call, at.call_now, now_ms)
+        write(call, at.call_now, self._clock.now_ms)
         self._sessions[number] = session
         self._sources[<object> read(connection, at.connection_fd)] = connection
         add(self._stats, own.received, 1)

@@ -83,7 +83,7 @@ cdef int serve_input(Plane plane, object connection, char* data, size_t size) ex
     cdef size_t end
     plane._stats.received(size)
     plane.received = size
-    write(session, at.session_seen, plane.now_ms)
+    write(session, at.session_seen, plane._now.steady_ms)
     end = _join_partial(plane, connection, data, size)
     if not end:
         return 0

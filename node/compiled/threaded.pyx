@@ -51,7 +51,7 @@ cdef bint send_by_thread(Plane plane, object connection, int fd, list out) excep
         elif is_true(connection, at.connection_closing):
             take_back(plane, connection, fd)
             return False
-    elif not out or not plane._io.wants(fd, plane.now_ms) or not _is_ordinary(connection):
+    elif not out or not plane._io.wants(fd, plane._now.steady_ms) or not _is_ordinary(connection):
         return False
     elif tls is not None and tls.ssl == NULL:
         return False
@@ -68,7 +68,7 @@ cdef bint send_by_thread(Plane plane, object connection, int fd, list out) excep
 
 cdef int take_back(Plane plane, object connection, int fd) except -1:
     """Moves a connection from its thread back to the reactor."""
-    unsent, begun = plane._io.leave(fd, <object> read(connection, at.connection_mask), plane.now_ms)
+    unsent, begun = plane._io.leave(fd, <object> read(connection, at.connection_mask), plane._now.steady_ms)
     if unsent:
         connection.keep_unsent(unsent, 0, begun)
     return 0

@@ -27,7 +27,7 @@ cdef class Timer:
 
 @cython.auto_pickle(False)
 cdef class Timetable:
-    """A heap of timers by Unix time in milliseconds; equal times keep their order of creation.
+    """A heap of timers by steady time in milliseconds; equal times keep their order of creation.
 
     The timer task sleeps until `wakes_ms`. That may be too early after a timer was cancelled, but never too
     late: an earlier timer calls `wake`.

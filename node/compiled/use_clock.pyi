@@ -5,6 +5,8 @@ NOTHING: int
 TIMES: int
 FREQUENCIES: int
 
+def follow_step(stepped_ms: int) -> None: ...
+
 class UseClock:
     observed: int
     on_asked: Callable[[], None] | None

@@ -31,8 +31,17 @@ cdef enum:
     IDLE_MAX_S = 300 * 86400
 
 
+cdef int64_t _stepped_ms = 0  # one wall clock serves the whole process
+
+
+def follow_step(int64_t stepped_ms):
+    """Takes `Clock.stepped_ms`. Callers pass Unix time, and notes hold steady time."""
+    global _stepped_ms
+    _stepped_ms = stepped_ms
+
+
 cdef inline int64_t _passed(int64_t since, int64_t now, int64_t ring) noexcept nogil:
-    """The time elapsed from `since` to `now`, modulo `ring`; 0 if the clock was set back."""
+    """The time elapsed from `since` to `now`, modulo `ring`; 0 if `since` is later."""
     cdef int64_t passed = (now - since) & (ring - 1)
     return passed if passed < ring >> 1 else 0
 
@@ -48,7 +57,7 @@ cdef class UseClock:
         """Starts a new observation period."""
         self.observed = observed
         self._number = self._number % 7 + 1
-        self._since_ms = now_ms
+        self._since_ms = now_ms - _stepped_ms
 
     def set_pace(self, int64_t log_factor, int64_t decay_minutes):
         """Sets how slowly a counter grows, and after how many minutes it drops by one (0: never)."""
@@ -60,6 +69,7 @@ cdef class UseClock:
         A negative value means not given. The value that is not being tracked is ignored.
         """
         cdef int64_t ticks
+        now_ms -= _stepped_ms
         if self.observed == TIMES:
             ticks = min(max(idle_s, 0), IDLE_MAX_S) * 1000 // TICK_MS
             return self._number << NUMBER_SHIFT | <uint32_t> ((now_ms // TICK_MS - ticks) & (TICKS - 1))
@@ -93,6 +103,7 @@ cdef class UseClock:
 
     cpdef int64_t idle_ms(self, uint32_t note, int64_t now_ms) noexcept nogil:
         """How long a key has been unused. Valid while times are tracked."""
+        now_ms -= _stepped_ms
         if note >> NUMBER_SHIFT != self._number:
             return max(now_ms - self._since_ms, 0)
         return _passed(note & (TICKS - 1), now_ms // TICK_MS, TICKS) * TICK_MS
@@ -104,11 +115,13 @@ cdef class UseClock:
             counter, minute = note & 255, note >> 8
         if not self._decay_minutes:
             return counter
-        return max(counter - _passed(minute, now_ms // MINUTE_MS, MINUTES) // self._decay_minutes, 0)
+        return max(counter - _passed(minute, (now_ms - _stepped_ms) // MINUTE_MS, MINUTES) // self._decay_minutes, 0)
 
     cpdef int64_t rank(self, uint32_t note, int64_t now_ms) noexcept:
         """A key's eviction priority: higher the longer it is unused, or the less often it is used.
 
         Ranks computed at different times are comparable.
         """
-        return self.idle_ms(note, now_ms) - now_ms if self.observed == TIMES else -self.frequency(note, now_ms)
+        if self.observed == TIMES:
+            return self.idle_ms(note, now_ms) - (now_ms - _stepped_ms)
+        return -self.frequency(note, now_ms)

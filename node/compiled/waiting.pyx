@@ -68,7 +68,9 @@ cdef class Attempt:
             if not self.first or why != _WRONG_TYPE or queues._has(call, key, self.takes):
                 raise CommandError(why)
             return None
-        self.due_ms = request.wait_until_ms if request.waits and not self.first else 0
+        self.due_ms = 0
+        if request.waits and request.wait_until_ms and not self.first:
+            self.due_ms = queues._clock.steady_after(request.wait_until_ms - request.now_ms)
         if request.waits:
             return None
         reply = PyBytes_FromStringAndSize(request.out, request.out_bytes)
@@ -510,7 +512,7 @@ cdef bint begin_wait(Plane plane, object connection, object session, Native nati
     write(session, at.session_blocked, waiter)
     queues._blocked[<object> read(session, at.session_id)] = session
     if waiter.deadline_ms is not None:
-        waiter.timer = queues._timers.at(waiter.deadline_ms, waiter)
+        waiter.timer = queues._timers.at(queues._clock.steady_after(waiter.deadline_ms - plane.now_ms), waiter)
     write(connection, at.connection_careful, True)  # Python handles any input that arrives meanwhile
     return True
 

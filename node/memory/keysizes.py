@@ -121,7 +121,7 @@ class KeySizes:
         return False
 
     def _later(self) -> None:
-        self._timers.at(self._clock.update() + 1, self._work)
+        self._timers.at(self._clock.update_steady() + 1, self._work)
 
     def _work(self) -> None:
         if self._counting and self._goes_on():

@@ -17,7 +17,7 @@ from functools import partial
 
 from gossip.slots import key_slot
 from node.base.clock import Clock
-from node.compiled.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock
+from node.compiled.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
 from node.keyspace.database import Database
@@ -46,6 +46,7 @@ class Accesses:
         self._unwrapped: list[tuple[Command, Runner]] = []
         self._table: Table | None = None
         self.uses = uses
+        clock.on_step.append(follow_step)
         uses.on_asked = partial(self._observe, TIMES)
         config.on_change(MAXMEMORY_POLICY, self._follow_policy)
         config.on_change_of((LFU_LOG_FACTOR, LFU_DECAY_TIME), self._follow_pace)

@@ -72,7 +72,7 @@ class ClientsSurvey:
         """The current totals, or totals from within the last second."""
         if len(self._sessions) > ASKED_AT_ONCE:
             return self.told
-        count, now_ms = len(self._sessions), self._clock.now_ms
+        count, now_ms = len(self._sessions), self._clock.steady_ms
         if self._looked is None or count != self._looked[0] or now_ms - self._looked[1] >= _KEPT_MS:
             self._looked = count, now_ms
             self.told = Buffers()
@@ -85,13 +85,13 @@ class ClientsSurvey:
             self._left.clear()
             return
         if not self._left:
-            if 0 <= self._clock.now_ms - self._began_ms < _PASS_MS:
+            if 0 <= self._clock.steady_ms - self._began_ms < _PASS_MS:
                 return
-            self._began_ms = self._clock.now_ms
+            self._began_ms = self._clock.steady_ms
             self._left = list(self._sessions.values())
             self._size = STEP_CLIENTS if len(self._left) <= STEP_CLIENTS else -(-len(self._left) // _STEPS)
             self._gathered = Buffers()
-        self._gathered.add(self._left[-self._size :], self._clock.now_ms)
+        self._gathered.add(self._left[-self._size :], self._clock.steady_ms)
         del self._left[-self._size :]
         if not self._left:
             self.told = self._gathered

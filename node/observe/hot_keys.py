@@ -36,12 +36,13 @@ class Wanted(NamedTuple):
 class Tracked:
     """The results of one tracking session. Times are in milliseconds; CPU times count from its start."""
 
-    def __init__(self, wanted: Wanted, now_ms: int) -> None:
+    def __init__(self, wanted: Wanted, now_ms: int, unix_ms: int) -> None:
         slots = wanted.slots
         selected = None if slots is None else bytes(slot in slots for slot in range(SLOT_COUNT))
         self.wanted = wanted
         self.costs = KeyCosts(wanted.times, wanted.sizes, wanted.sample_ratio, selected, secrets.randbits(63))
         self.since_ms = now_ms
+        self.since_unix_ms = unix_ms
         self.until_ms: int | None = None  # None while tracking
         self._cpu_before_ms = _cpu_ms()
         self._cpu_ms = (0, 0)
@@ -78,8 +79,8 @@ class HotKeys:
 
     def start(self, wanted: Wanted) -> None:
         """Tracking must be off."""
-        now_ms = self._clock.now_ms
-        self.last = Tracked(wanted, now_ms)
+        now_ms = self._clock.steady_ms
+        self.last = Tracked(wanted, now_ms, self._clock.now_ms)
         self._look.track(self.last.costs)
         if wanted.duration_ms is not None:
             self._end = self._timers.at(now_ms + wanted.duration_ms, self.stop)
@@ -87,14 +88,14 @@ class HotKeys:
     def stop(self) -> None:
         """Tracking must be on."""
         assert self.last is not None
-        self.last.end(self._clock.now_ms)
+        self.last.end(self._clock.steady_ms)
         self._look.track(None)
         if self._end is not None:
             self._end.cancel()
             self._end = None
 
     def elapsed_ms(self, tracked: Tracked) -> int:
-        until_ms = self._clock.now_ms if tracked.until_ms is None else tracked.until_ms
+        until_ms = self._clock.steady_ms if tracked.until_ms is None else tracked.until_ms
         return until_ms - tracked.since_ms
 
     def forget(self) -> None:

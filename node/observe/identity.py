@@ -16,5 +16,5 @@ class Identity:
     def __init__(self, config: Config, is_replica: Callable[[], bool], *, as_sentinel: bool = False) -> None:
         self.mode = "sentinel" if as_sentinel else "cluster" if config[CLUSTER_ENABLED] else "standalone"
         self.run_id = secrets.token_hex(20)
-        self.started_s = time.time()
+        self.started_s = time.monotonic()
         self.is_replica = is_replica

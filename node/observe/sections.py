@@ -117,7 +117,7 @@ def _server(config: Config, identity: Identity) -> Sources:
 
 def _times(started_s: float) -> Fields:
     now_s = time.time()
-    uptime_s = int(now_s - started_s)
+    uptime_s = int(time.monotonic() - started_s)
     return [
         ("server_time_usec", int(now_s * 1_000_000)),
         ("uptime_in_seconds", uptime_s),

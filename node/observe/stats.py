@@ -67,7 +67,6 @@ class Stats(Counters):
         "sampled_s",
         "slot_export_bytes",
         "slot_import_bytes",
-        "started_s",
         "sync_full",
         "sync_partial_err",
         "sync_partial_ok",
@@ -77,7 +76,6 @@ class Stats(Counters):
     )
 
     def __init__(self) -> None:
-        self.started_s = time.time()
         self.sampled_s = 0.0
         self.command_rate = Rate()
         self.input_rate = Rate()

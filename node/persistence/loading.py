@@ -45,7 +45,7 @@ class Loading:
         self._total_bytes = 0
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
-        self._started_s = time.time()
+        self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
         self._starting = False
         self.beside = False  # whether the old data is still served while the new data loads
         self.on_progress: list[Callable[[], None]] = []
@@ -73,7 +73,7 @@ class Loading:
         self._total_bytes = total_bytes
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
-        self._started_s = time.time()
+        self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
         self._guards.set(Guard.LOADING_BESIDE if beside else Guard.LOADING, True)
 
     def progress(self, loaded_bytes: int, used_memory_bytes: int = 0) -> None:
@@ -92,7 +92,7 @@ class Loading:
     @property
     def elapsed_s(self) -> float:
         """Seconds since the last load started."""
-        return time.time() - self._started_s
+        return time.monotonic() - self._started_s
 
     def info(self) -> Sources:
         """The fields of INFO persistence that are there at all times."""
@@ -104,7 +104,7 @@ class Loading:
             return
         loaded, total = self._loaded_bytes, max(self._total_bytes, 1)
         left_s = int(self.elapsed_s * (total - loaded) / loaded) if loaded else 1
-        yield "loading_start_time", int(self._started_s)
+        yield "loading_start_time", self._started_unix_s
         yield "loading_total_bytes", self._total_bytes
         yield "loading_rdb_used_mem", self._used_memory_bytes
         yield "loading_loaded_bytes", loaded

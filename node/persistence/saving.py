@@ -106,7 +106,7 @@ class Saving:
         self.position = position
         self.is_replica = is_replica
         self.die = die
-        self.last_save_s = int(time.time())
+        self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
         self.last_ok = True
         self.saves = 0
         self.failures = 0  # in a row
@@ -192,7 +192,7 @@ class Saving:
         return SaveError(text)
 
     def _succeeded(self) -> None:
-        self.last_save_s = int(time.time())
+        self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
         self.last_ok = True
         self.failures = 0
         self._update_guard()
@@ -338,7 +338,7 @@ class Saving:
         """Seconds until the next save point is reached, if nothing more changes."""
         changes = self.changes_since
         points = [point.seconds for point in self._config[directives.SAVE] if changes >= point.changes]
-        return self.last_save_s + min(points) - time.time() if changes and points else math.inf
+        return self._saved_s + min(points) - time.monotonic() if changes and points else math.inf
 
     def _look_from_here(self) -> None:
         """Makes `_mind_the_primary` ignore the changes made so far."""
@@ -363,7 +363,7 @@ class Saving:
         changes = self.changes_since
         if not changes:
             return False
-        since_s = time.time() - self.last_save_s
+        since_s = time.monotonic() - self._saved_s
         for point in self._config[directives.SAVE]:
             if changes >= point.changes and since_s > point.seconds:
                 self._log.notice(f"{point.changes} changes in {point.seconds} seconds. Saving...")

@@ -121,7 +121,7 @@ class Confirmation:
         if self._acks.count(replies.offset) >= self.required:
             replies.settle()
             return
-        replies.since_ms = self._clock.now_ms
+        replies.since_ms = self._clock.steady_ms
         self._held.append(replies)
         self._watch_time()
 
@@ -153,7 +153,7 @@ class Confirmation:
 
     def _time_out(self) -> None:
         assert self._timer is not None
-        held, now_ms = self._held, self._clock.now_ms
+        held, now_ms = self._held, self._clock.steady_ms
         due_ms, self._timer = self._timer.at_ms, None
         if held and now_ms - due_ms > LATE_MS and held[0] is not self._spared:
             self._spared, self._not_before_ms = held[0], now_ms + LATE_MS
@@ -227,7 +227,7 @@ class Confirmation:
         if self._held:
             late = list(self._held)
             self._held.clear()
-            self._timers.at(self._clock.now_ms, lambda: self._refuse(late))  # the caller may not settle
+            self._timers.at(self._clock.steady_ms, lambda: self._refuse(late))  # the caller may not settle
 
     def _let_all_go(self) -> None:
         while self._held:

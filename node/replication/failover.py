@@ -116,12 +116,12 @@ class Failover:
         self._target = options.target
         self.state = FailoverState.WAITING
         if options.timeout_ms is not None:
-            end_ms = self._clock.now_ms + options.timeout_ms
+            end_ms = self._clock.steady_ms + options.timeout_ms
             self._timer = self._timers.at(end_ms, lambda: self._time_out(options.force))
         self._log.notice(f"FAILOVER requested to {self._named()}.")
         self._clients.pause(_REASON, INT64_MAX, all_commands=False)
         self._hold()
-        self._timers.at(self._clock.now_ms, self._begin)  # after the current transaction's last write
+        self._timers.at(self._clock.steady_ms, self._begin)  # after the current transaction's last write
 
     def _check_target(self, target: tuple[str, int] | None) -> None:
         if target is None:

@@ -196,7 +196,7 @@ class Follower:
         if self.applier is not None:
             self.applier.ended = True
         self.primary = primary
-        self._data_ms = None if data_age_ms is None else self._clock.update() - data_age_ms
+        self._data_ms = None if data_age_ms is None else self._clock.update_steady() - data_age_ms
         self._data_of = None
         if primary is None:
             self.stuck = ""
@@ -248,7 +248,7 @@ class Follower:
         self.state = state
         if was_up != self.is_up:
             if was_up:
-                self.down_since_ms = self._clock.update()
+                self.down_since_ms = self._clock.update_steady()
             self._on_link()
 
     # The task
@@ -471,7 +471,7 @@ class Follower:
             session, self._stream, self._clock, self._policy, self._refusals, self.deps.dispatch(),
             self._settle, self.deps.prepare,
         )  # fmt: skip
-        self._data_ms = self._clock.update()
+        self._data_ms = self._clock.update_steady()
         self.gave_up_data = False
         self._data_of = self.primary
         self._connected_at_s = trio.current_time()
@@ -527,7 +527,7 @@ class Follower:
         timeout_s = float(self._config[directives.REPL_TIMEOUT])
         with trio.move_on_after(timeout_s):
             data = await connection.read_some(limit_bytes)
-            self.last_io_ms = self._clock.update()
+            self.last_io_ms = self._clock.update_steady()
             if self.is_up:
                 self._data_ms = self.last_io_ms
             self._stats.replication_input_bytes += len(data)

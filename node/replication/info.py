@@ -25,8 +25,8 @@ def add_replication(info: Info, replication: Replication, config: Config, clock:
     """The section, in Redis's order."""
     stream = replication.stream
 
-    info.add("replication", lambda: _of_role(replication, config, clock.now_ms))
-    info.add("replication", lambda: _of_replicas(replication, config, clock.now_ms))
+    info.add("replication", lambda: _of_role(replication, config, clock.steady_ms))
+    info.add("replication", lambda: _of_replicas(replication, config, clock.steady_ms))
     info.add(
         "replication",
         {

@@ -79,8 +79,8 @@ class Primary:
         self._makes_stream = makes_stream
         self._expected = expected
         self._transfer: Transfer | None = None
-        self._pinged_ms = clock.now_ms
-        self._alone_since_ms = clock.now_ms
+        self._pinged_ms = clock.steady_ms
+        self._alone_since_ms = clock.steady_ms
         self.replicas = Replicas()
         self.acks = Acks(self.replicas)
         self.confirmation = Confirmation(
@@ -111,7 +111,7 @@ class Primary:
 
     @property
     def offset_held(self) -> bool:
-        return self._clock.now_ms < self.offset_held_until_ms
+        return self._clock.steady_ms < self.offset_held_until_ms
 
     # The stream
 
@@ -130,7 +130,7 @@ class Primary:
         limit = replica_output_limit(self._config)
         for replica in self.replicas:
             replica.feed(data, with_next=with_next)
-            if replica.exceeds(limit, self._clock.now_ms):
+            if replica.exceeds(limit, self._clock.steady_ms):
                 self._log.warning(
                     f"Replica {replica.name} scheduled to be closed ASAP for overcoming of output buffer "
                     "limits."
@@ -209,7 +209,7 @@ class Primary:
 
     def _attach(self, replica: Replica, state: State) -> None:
         replica.state = state
-        replica.ack_ms = replica.asked_ms = self._clock.now_ms
+        replica.ack_ms = replica.asked_ms = self._clock.steady_ms
         self._stream.is_for_older |= replica.field_expiry is not FieldExpiry.REDIS
         replica.session.is_replica = True
         replica.session.update_guard()
@@ -281,7 +281,7 @@ class Primary:
         expected = self._expected()
         if (enough and len(waiting) >= enough) or (expected is not None and len(self.replicas) >= expected):
             return True
-        waited_ms = self._clock.now_ms - min(r.asked_ms for r in waiting)
+        waited_ms = self._clock.steady_ms - min(r.asked_ms for r in waiting)
         return waited_ms >= config[directives.REPL_DISKLESS_SYNC_DELAY] * 1000
 
     def _position(self) -> StreamPosition:
@@ -310,7 +310,7 @@ class Primary:
             )
             return
         replica.state = State.ONLINE
-        replica.ack_ms = self._clock.now_ms
+        replica.ack_ms = self._clock.steady_ms
         replica.starts_on_ack = starts_on_ack
         if not starts_on_ack:
             replica.release()
@@ -333,7 +333,7 @@ class Primary:
         if replica is None or replica.state is State.GREETING:
             return
         replica.ack_offset = max(replica.ack_offset, offset)
-        replica.ack_ms = self._clock.now_ms
+        replica.ack_ms = self._clock.steady_ms
         if synced_offset is not None:
             replica.synced_offset = max(replica.synced_offset, synced_offset)
         if replica.state is State.ONLINE:
@@ -349,12 +349,12 @@ class Primary:
         if replica is None:
             return
         self._log.notice(f"Connection with replica {replica.name} lost.")
-        self._alone_since_ms = self._clock.now_ms
+        self._alone_since_ms = self._clock.steady_ms
         self.update_guard()
 
     def good_replicas(self) -> int:
         """How many are online and not slower than min-replicas-max-lag."""
-        now_ms = self._clock.now_ms
+        now_ms = self._clock.steady_ms
         most_s = self._config[directives.MIN_REPLICAS_MAX_LAG]
         return sum(replica.lag_s(now_ms) <= most_s for replica in self.replicas.online())
 
@@ -374,7 +374,7 @@ class Primary:
 
     def every_second(self) -> None:
         """Sends pings, checks time-outs, expires the backlog, and starts snapshots that are due."""
-        now_ms = self._clock.now_ms
+        now_ms = self._clock.steady_ms
         self._drop_silent(now_ms)
         self._ping(now_ms)
         for replica in self.replicas.waiting() + (self._transfer.spooling() if self._transfer else []):
@@ -414,7 +414,7 @@ class Primary:
 
     def alone_from_now(self) -> None:
         """On promotion: restarts the time without replicas after which the backlog is freed."""
-        self._alone_since_ms = self._clock.now_ms
+        self._alone_since_ms = self._clock.steady_ms
 
     def _resize_backlog(self, size_bytes: int) -> None:
         if self._stream.backlog is not None:

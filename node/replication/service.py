@@ -319,7 +319,7 @@ class Replication:
 
         They are asked once for each change; those that are still being sent a snapshot lag too.
         """
-        offset, now_ms = self.stream.data_offset, self._clock.now_ms
+        offset, now_ms = self.stream.data_offset, self._clock.steady_ms
         behind = [
             f"{replica.name} reported offset {offset - replica.ack_offset} behind master, "
             f"lag={replica.lag_s(now_ms)}, state={replica.state.value}"

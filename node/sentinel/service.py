@@ -24,7 +24,7 @@ from gossip.sentinel.errors import SentinelError
 from gossip.sentinel.info import Report, parse_info
 from gossip.sentinel.messages import Answer, Hello, Question
 from gossip.sentinel.model import LinkId, Master
-from node.base.clock import SteadyClock
+from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.config import table as directives
 from node.config.config import Config
@@ -64,14 +64,14 @@ class Sentinels:
         self._config = config
         self._log = log
         self._deps = deps
-        self._clock = SteadyClock()
-        self.file = ConfFile(config, lines, rng, self._clock.now_ms())
+        self._clock = Clock()
+        self.file = ConfFile(config, lines, rng, self._clock.update_steady())
         self._set_port()
-        self.core = Sentinel(self.file.settings, self.file.state, rng, self._clock.now_ms())
+        self.core = Sentinel(self.file.settings, self.file.state, rng, self._clock.update_steady())
         self._hellos: dict[bytes, Hello] = {}  # parsed hellos by their text, which rarely changes
         self.info_texts: dict[LinkId, str] = {}  # the last INFO of each server
         self.scripts = Scripts(
-            lambda: self.core.state.periods, self._clock.now_ms, self._tell, self.file.directory
+            lambda: self.core.state.periods, self._clock.update_steady, self._tell, self.file.directory
         )
         self._links: dict[LinkId, ServerLink] = {}
         self._nursery: trio.Nursery | None = None
@@ -100,7 +100,7 @@ class Sentinels:
         return self._is_unsaved
 
     def now_ms(self) -> int:
-        return self._clock.now_ms()
+        return self._clock.update_steady()
 
     def settle(self) -> None:
         """Flushes pending output, for a caller that answers a client outside its turn."""
@@ -130,10 +130,10 @@ class Sentinels:
         """Ticks the core at each of its deadlines."""
         while True:
             self._due_ms = self.core.next_deadline_ms()
-            with trio.move_on_after(max(0, self._due_ms - self._clock.now_ms()) / 1000) as self._sleep:
+            with trio.move_on_after(max(0, self._due_ms - self._clock.update_steady()) / 1000) as self._sleep:
                 await trio.sleep_forever()
             self._sleep = None
-            now_ms = self._clock.now_ms()
+            now_ms = self._clock.update_steady()
             if now_ms >= self.core.next_deadline_ms():
                 self.core.tick(now_ms)
                 self.carry_out()
@@ -153,21 +153,21 @@ class Sentinels:
     # What links report
 
     def opened(self, link: LinkId) -> None:
-        self.core.opened(link, self._clock.now_ms())
+        self.core.opened(link, self._clock.update_steady())
         self.carry_out()
 
     def failed(self, link: LinkId, *, refused: bool) -> None:
         self._links.pop(link, None)
-        self.core.failed(link, self._clock.now_ms(), refused=refused)
+        self.core.failed(link, self._clock.update_steady(), refused=refused)
         self.carry_out()
 
     def closed(self, link: LinkId) -> None:
         self._links.pop(link, None)
-        self.core.closed(link, self._clock.now_ms())
+        self.core.closed(link, self._clock.update_steady())
         self.carry_out()
 
     def answered(self, link: LinkId, reply: str) -> None:
-        self.core.answered(link, reply, self._clock.now_ms())
+        self.core.answered(link, reply, self._clock.update_steady())
         self.carry_out()
 
     def informed(self, link: LinkId, text: str | None) -> None:
@@ -175,7 +175,7 @@ class Sentinels:
         if text is not None:
             self.info_texts[link] = text
             report = self._located(parse_info(text))
-        self.core.informed(link, report, self._clock.now_ms())
+        self.core.informed(link, report, self._clock.update_steady())
         self.carry_out()
 
     def _located(self, report: Report | None) -> Report | None:
@@ -191,14 +191,14 @@ class Sentinels:
         )
 
     def heard_answer(self, link: LinkId, master: str, question: Question, answer: Answer) -> None:
-        self.core.heard_answer(link, master, question, answer, self._clock.now_ms())
+        self.core.heard_answer(link, master, question, answer, self._clock.update_steady())
         self.carry_out()
 
     def heard_hello(self, text: bytes) -> None:
         """A hello arrived on a server's channel, or was published to us."""
         hello = self._hellos.get(text) or self._read_hello(text)
         if hello is not None and hello.run_id != self.run_id:
-            self.core.hello(hello, self._clock.now_ms())
+            self.core.hello(hello, self._clock.update_steady())
             self.carry_out()
 
     def _read_hello(self, text: bytes) -> Hello | None:
@@ -218,7 +218,7 @@ class Sentinels:
         return hello
 
     def handed_over(self, link: LinkId, refusal: str) -> None:
-        self.core.handed_over(link, refusal, self._clock.now_ms())
+        self.core.handed_over(link, refusal, self._clock.update_steady())
         self.carry_out()
 
     def refused(self, link: LinkId, what: str, refusal: str) -> None:
@@ -231,7 +231,7 @@ class Sentinels:
 
     def asked(self, question: Question) -> Answer:
         """Answers another sentinel's question. Raises CommandError if a vote could not be saved."""
-        answer = self.core.asked(question, self._clock.now_ms())
+        answer = self.core.asked(question, self._clock.update_steady())
         self.carry_out()
         if self._is_unsaved and question.candidate:
             raise CommandError(NOT_SAVED)
@@ -241,7 +241,7 @@ class Sentinels:
     def order(self) -> Iterator[int]:
         """Wraps an operator's command to the core, and yields the time. Raises CommandError."""
         try:
-            yield self._clock.now_ms()
+            yield self._clock.update_steady()
         except SentinelError as refused:
             raise CommandError(f"{refused.code} {refused}".encode()) from None
         finally:
@@ -251,7 +251,7 @@ class Sentinels:
         """The Sentinel section of INFO."""
         running = len(self.scripts.running)
         simulated = int(self.core.state.simulated)
-        views = Views(self.core, self._clock.now_ms())
+        views = Views(self.core, self._clock.update_steady())
         return views.info(running, len(self.scripts.jobs) - running, simulated)
 
     # Carrying out the core's effects

@@ -136,7 +136,7 @@ class Dispatcher:
         """
         pushes = self._pushes
         pushes.current, held = session, pushes.held
-        session.last_seen_ms = self._clock.now_ms
+        session.last_seen_ms = self._clock.steady_ms
         done = 0
         if session.taken_together is not None:
             session.call.now_ms = self._clock.now_ms

@@ -90,7 +90,7 @@ class Reactor:
         if self.io_threads is None or not self.io_threads.has(fd):
             self._epoll.modify(fd, mask)
             return
-        unsent, begun_bytes = self.io_threads.leave(fd, mask, self._clock.now_ms)
+        unsent, begun_bytes = self.io_threads.leave(fd, mask, self._clock.steady_ms)
         if unsent:
             connection = self.sources[fd]
             assert isinstance(connection, Connection)
@@ -101,7 +101,7 @@ class Reactor:
         if self.io_threads is None or not self.io_threads.has(fd):
             self._epoll.unregister(fd)
         else:
-            self.io_threads.leave(fd, 0, self._clock.now_ms)
+            self.io_threads.leave(fd, 0, self._clock.steady_ms)
 
     def has_output(self, connection: Connection) -> None:
         self.with_output.append(connection)

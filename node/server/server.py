@@ -288,7 +288,7 @@ class Server:
         session.transport.close(after_output=False)
 
     def _line(self, session: Session) -> str:
-        return client_line(session, self._clock.now_ms).decode("utf-8", "backslashreplace")
+        return client_line(session, self._clock.steady_ms).decode("utf-8", "backslashreplace")
 
     def query_buffer_limit_bytes(self) -> int:
         return self._config[directives.CLIENT_QUERY_BUFFER_LIMIT]
@@ -300,7 +300,7 @@ class Server:
         return limits.normal if session.subscriptions is None else limits.pubsub
 
     def now_ms(self) -> int:
-        return self._clock.now_ms
+        return self._clock.steady_ms
 
     def tend(self) -> None:
         """Closes clients that do not read, and idle ones; called by the cron every second."""
@@ -320,6 +320,6 @@ class Server:
         for session in self._clients:
             waits = session.blocked is not None or session.subscriptions is not None
             spared = waits or session.is_replica or session.from_primary or session.moves_slots
-            if not spared and self._clock.now_ms - session.last_seen_ms > timeout_ms:
+            if not spared and self._clock.steady_ms - session.last_seen_ms > timeout_ms:
                 self._log.verbose("Closing idle client")
                 session.transport.close(after_output=False)

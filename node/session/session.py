@@ -214,8 +214,7 @@ class Session:
         self.authenticated = True
         self.restricted = False  # its user may not do everything: see node.acl
         self.rights: Rights | None = None  # what such a user may do
-        self.created_ms = call.now_ms
-        self.last_seen_ms = call.now_ms
+        self.created_ms = self.last_seen_ms = 0  # steady time, set when it joins the node's clients
         self.last_command: Command | None = None
         self.total_commands = 0
         self.reply_mode = ReplyMode.ON

@@ -148,6 +148,7 @@ class Export:
         self._queued_bytes = 0
         self._held_back: list[bytes] | None = None  # changes that follow the snapshot
         self._held_bytes = 0
+        self._started_ms = self._contact_ms = 0.0
         self._soft_since_ms = 0.0
         self._something = trio.Event()
         self._moved = trio.Event()
@@ -240,6 +241,7 @@ class Export:
 
     async def run(self) -> None:
         """Runs until the end."""
+        self._started_ms = self._contact_ms = self._node.now_ms()
         with self._scope:
             try:
                 await self._run()
@@ -329,7 +331,7 @@ class Export:
         reply = await self._reply(stream)
         if not reply.startswith("+"):
             raise Failed(f"Received error during handshake to target: {reply}")
-        self.job.acked_ms = self.job.clock()
+        self._note_contact()
         self._to(State.WAITING_TO_SNAPSHOT)
         await stream.send(protocol.message(b"ACK") + protocol.message(b"CAPA", protocol.CAPABILITY))
 
@@ -383,10 +385,14 @@ class Export:
             await trio.sleep(1)
             if self.job.state is State.GRANTED or self.job.ended:
                 continue
-            if self.job.clock() - self.job.acked_ms > self._node.timeout_s() * 1000:
+            if self._node.now_ms() - self._contact_ms > self._node.timeout_s() * 1000:
                 raise Failed("Timed out after too long with no interaction")
             if self.job.state is not State.SNAPSHOTTING:
                 self._give_sign()
+
+    def _note_contact(self) -> None:
+        """Restarts the target's time-out. The job's own time is Unix time, which is only shown."""
+        self._contact_ms, self.job.acked_ms = self._node.now_ms(), self.job.clock()
 
     def _give_sign(self) -> None:
         self._queue_up(protocol.message(b"ACK"))
@@ -394,7 +400,7 @@ class Export:
     # The target's messages
 
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
-        self.job.acked_ms = self.job.clock()
+        self._note_contact()
         state = self.job.state
         if self.job.ended or word == b"ACK":
             self._echo = max(self._echo, (parse_integer(rest[0]) or 0) if rest else 0)

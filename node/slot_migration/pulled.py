@@ -77,11 +77,11 @@ class PulledExport(Export):
         assert second is not None
         await send_in_time(second, self._functions + command([b"SELECT", b"0"]), self._node.timeout_s())
         await super()._send_snapshot(second)
-        self.job.acked_ms = self.job.clock()  # the target had nothing to send until now
+        self._note_contact()  # the target had nothing to send until now
         await second.aclose()
 
     async def _watch_target(self, link: Link) -> None:
-        self.job.acked_ms = self.job.clock()
+        self._note_contact()
         while self.job.state in (State.WAITING_TO_SNAPSHOT, State.SNAPSHOTTING):
             await trio.sleep(1)  # a failure shows on the snapshot's own connection
         await super()._watch_target(link)
@@ -94,7 +94,7 @@ class PulledExport(Export):
         super()._queue_up(data)
 
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
-        self.job.acked_ms = self.job.clock()
+        self._note_contact()
         if word == b"ACK" and len(rest) == 2:
             self._applied_bytes = max(self._applied_bytes, parse_integer(rest[1]) or 0)
             if rest[0].lower() == b"wait-stream-eof" and self.job.state is State.STREAMING:
@@ -110,7 +110,7 @@ class PulledExport(Export):
 
     async def _hand_over(self, _link: Link) -> None:
         await self._until(lambda: self.job.state is State.WAITING_TO_PAUSE)
-        allowed_ms = max(self._node.catch_up_ms(), 2 * (self.job.clock() - self.job.started_ms))
+        allowed_ms = max(self._node.catch_up_ms(), 2 * (self._node.now_ms() - self._started_ms))
         while self._node.prevent_pause:
             await trio.sleep(PROBE_S)
         skipped = await self._node.peers.skipped_commands(self.job.target) - self._skipped_before

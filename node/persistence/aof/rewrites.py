@@ -68,13 +68,13 @@ class RewriteFigures:
 
     def began(self) -> None:
         self.count += 1
-        self.started_s = time.time()
+        self.started_s = time.monotonic()
 
     def ended(self, ok: bool) -> None:
         self.last_ok = ok
-        self.last_s = -1 if self.started_s is None else int(time.time() - self.started_s)
+        self.last_s = -1 if self.started_s is None else int(time.monotonic() - self.started_s)
         self.started_s = None
 
     @property
     def current_s(self) -> int:
-        return -1 if self.started_s is None else int(time.time() - self.started_s)
+        return -1 if self.started_s is None else int(time.monotonic() - self.started_s)

@@ -310,7 +310,7 @@ async def test_save_points(running: Bench, points: str, changes: int, since_s: i
         directives.SAVE, tuple(SavePoint(*pair) for pair in zip(words[::2], words[1::2], strict=True))
     )
     running.changes.total += changes
-    running.saving.last_save_s = int(time.time()) - since_s
+    running.saving._saved_s = time.monotonic() - since_s
     running.saving.tick()
     assert bool(running.forks.kind) == due
     await running.child_ends()
@@ -329,7 +329,8 @@ async def test_a_scheduled_save_begins_when_the_other_child_has_ended(running: B
 
 
 def test_the_next_save_point_is_known(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module.time, "time", lambda: bench.saving.last_save_s + 10.0)
+    bench.saving._saved_s = 1000.0
+    monkeypatch.setattr(module.time, "monotonic", lambda: 1010.0)
     bench.set(b"save", b"60 2 300 1 1 100")
     assert bench.saving.due_in_s() == math.inf
     bench.put(b"a", b"x")

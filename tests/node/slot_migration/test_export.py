@@ -388,6 +388,15 @@ async def test_a_silent_target_ends_it(source: Source, autojump_clock: Any) -> N
     assert source.job.message == "Timed out after too long with no interaction"
 
 
+async def test_the_targets_time_out_ignores_the_wall_clock(source: Source, autojump_clock: Any) -> None:
+    async def target(peer: Peer) -> None:
+        await peer.greet(ours=True)
+        source.job.clock = lambda: -86_400_000
+
+    await source.play(target)
+    assert source.job.message == "Timed out after too long with no interaction"
+
+
 async def test_more_changes_than_a_replica_may_have_waiting_end_it(
     source: Source, autojump_clock: Any
 ) -> None:
