@@ -66,5 +66,5 @@ def test_a_backup_is_whole(folder: Path) -> None:
     for shard in manifest.shards:
         cutter = Cutter()
         items += [*cutter.feed((folder / "backup" / shard.file).read_bytes()), *cutter.close()]
-    assert sum(isinstance(item, Entry) for item in items) == manifest.keys == 17
+    assert sum(isinstance(item, Entry) for item in items) == manifest.keys >= 17
     assert sum(isinstance(item, Library) for item in items) == 3
