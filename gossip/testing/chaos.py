@@ -6,7 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from random import Random
 
-from gossip.admin import FailoverMode
 from gossip.settings import Settings
 from gossip.testing.checkers import InvariantError
 from gossip.testing.cluster import Cluster
@@ -219,7 +218,7 @@ class Chaos:
         life = self._cluster[number].life
         if life is not None and not life.paused and life.core.state.me.primary is not None:
             self._cluster.note(f"{number} is told to take over{' by force' if force else ''}")
-            self._cluster.try_failover(number, FailoverMode.FORCE if force else FailoverMode.NORMAL)
+            self._cluster.try_failover(number, force=force)
 
     def _switch_back_and_forth(self) -> None:
         """A replica and its primary swap roles three times in quick succession."""

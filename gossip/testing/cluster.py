@@ -571,8 +571,15 @@ class Cluster:
         command(life.core, life.now_ms)
         life.carry_out()
 
-    def try_failover(self, number: int, mode: FailoverMode) -> bool:
-        """CLUSTER FAILOVER on a replica; returns whether the node accepted the command."""
+    def try_failover(
+        self, number: int, mode: FailoverMode = FailoverMode.NORMAL, *, force: bool = False
+    ) -> bool:
+        """CLUSTER FAILOVER on a replica; returns whether the node accepted the command.
+
+        `force` turns a normal fail-over into a forced one.
+        """
+        if force and mode is FailoverMode.NORMAL:
+            mode = FailoverMode.FORCE
         try:
             self.act(number, lambda core, now_ms: core.failover(mode, now_ms))
         except ClusterError as refusal:

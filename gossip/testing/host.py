@@ -90,7 +90,7 @@ class SimHost:
 
     # --- what happens to it --------------------------------------------------------------------------------
 
-    def follow(self, data_age_ms: int | None) -> None:
+    def follow(self, data_age_ms: int | None = None) -> None:
         self.catch_up()
         self.following_since_ms, self.has_copy = self.agenda.now_ms, data_age_ms is not None
         self.in_step = False
