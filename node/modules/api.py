@@ -5,8 +5,13 @@ These names are stable; other parts of the node may change with any version.
 
 from __future__ import annotations
 
+from gossip.slots import key_slot
 from node.base.errors import CommandError
-from node.modules.native import Commands, MisuseError
+from node.keyspace.changes import EventClass
+from node.modules.access import ModuleCall as Call
+from node.modules.native import Commands
+from node.modules.values import Array, Hash, LexRange, List, ScoreRange, Set, Stream, Vectors, Zset
+from node.modules.writes import MisuseError
 from node.registry.args import NOT_INTEGER, SYNTAX, WRONG_TYPE, integer
 from node.registry.keyspec import counted_keys, key, keys
 from node.registry.spec import (
@@ -32,7 +37,6 @@ from node.registry.spec import (
 )
 from node.resp.encode import EMPTY_ARRAY, OK, ONE, ZERO, array, bulk, bulks, simple
 from node.resp.encode import integer as number
-from node.session.call import Call
 from node.session.session import Block
 
 __all__ = [
@@ -60,11 +64,21 @@ __all__ = [
     "WRITE",
     "WRONG_TYPE",
     "ZERO",
+    "Array",
     "Block",
     "Call",
     "CommandError",
     "Commands",
+    "EventClass",
+    "Hash",
+    "LexRange",
+    "List",
     "MisuseError",
+    "ScoreRange",
+    "Set",
+    "Stream",
+    "Vectors",
+    "Zset",
     "array",
     "bulk",
     "bulks",
@@ -73,6 +87,7 @@ __all__ = [
     "counted_keys",
     "integer",
     "key",
+    "key_slot",
     "keys",
     "number",
     "simple",

@@ -8,6 +8,7 @@ changes nothing.
 
 from __future__ import annotations
 
+import builtins
 import inspect
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -22,6 +23,13 @@ from node.registry.registry import Command, Table
 from node.registry.spec import DECLARED, CommandSpec, Flag
 
 _numbers = count(1)
+
+# Modules for Shoal 0.1 import the classes of values from these places.
+_FORMER_HOMES_OF_VALUES = frozenset(
+    home
+    for kind in ("arrays", "hashes", "lists", "sets", "streams", "vectors", "zsets")
+    for home in (f"node.values.{kind}", f"node.engine.{kind}.object")
+)
 
 
 class ModuleError(Exception):
@@ -56,6 +64,7 @@ def read(path: Path) -> Source:
         raise ModuleError(f"{path}: {failed.strerror}") from None
     python = ModuleType(f"shoal_module_{next(_numbers)}")
     python.__file__ = str(path)
+    python.__dict__["__builtins__"] = {**vars(builtins), "__import__": _import}
     before = len(DECLARED)
     sys.modules[python.__name__] = python
     try:
@@ -67,6 +76,15 @@ def read(path: Path) -> Source:
         raise
     finally:
         del DECLARED[before:]
+
+
+def _import(
+    name: str, globals: Any = None, locals: Any = None, fromlist: Sequence[str] | None = (), level: int = 0
+) -> ModuleType:
+    """The `import` statement of modules."""
+    if fromlist and name in _FORMER_HOMES_OF_VALUES:
+        name = "node.modules.values"
+    return builtins.__import__(name, globals, locals, fromlist or (), level)
 
 
 @contextmanager

@@ -14,15 +14,13 @@ import hiredis
 
 from gossip.slots import key_slot
 from node.base.errors import CommandError
+from node.modules.access import ModuleCall
+from node.modules.writes import WRITES, MisuseError
 from node.registry.registry import Command, Table
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
 from node.session.call import Call
 from node.session.queue import Units
-
-
-class MisuseError(Exception):
-    """A module used the API incorrectly; the message says how."""
 
 
 class Commands:
@@ -34,7 +32,7 @@ class Commands:
         self._title = spec.name.decode()
         self._may_write = bool(spec.flags & Flag.WRITE)
 
-    def call(self, call: Call, *words: bytes) -> Any:
+    def call(self, call: ModuleCall, *words: bytes) -> Any:
         """Runs a command and returns its reply as a value: bytes, int, None, or a list of these.
 
         Raises CommandError with the text of an error reply, and MisuseError.
@@ -46,17 +44,20 @@ class Commands:
             raise CommandError(str(value).encode("utf-8", "surrogateescape"))
         return value
 
-    def reply(self, call: Call, *words: bytes) -> bytes:
+    def reply(self, call: ModuleCall, *words: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
+        return self._run(call.session.call, list(words))
+
+    def _run(self, call: Call, argv: list[bytes]) -> bytes:
+        WRITES.record(call.changes)
         if call.changes.log:
             raise MisuseError(f"{self._title} calls commands after changing a key directly")
-        argv = list(words)
         command = self._found(argv)
         session, before = call.session, (call.db, call.slot, call.reply)
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
         slots = list(map(key_slot, keys))
         if not session.from_primary and not all(call.served[slot] for slot in slots):
-            return error(b"ERR %b: a key is in a slot that this node does not serve" % words[0])
+            return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
         call.reply = RESP2
         try:
             return self._units().run_within(session, command, argv, slots[0] if slots else call.slot)

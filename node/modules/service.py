@@ -26,8 +26,10 @@ from node.base.errors import CommandError
 from node.base.tokens import quote
 from node.clients.registry import Clients
 from node.config.config import Config
+from node.modules.access import ModuleCall
 from node.modules.loader import ModuleError, Source, check, described, hung_together, others_code, read
 from node.modules.native import Commands
+from node.modules.writes import WRITES
 from node.observe.info import Fields
 from node.observe.log import Log
 from node.registry.registry import Command, Runner, Table
@@ -161,7 +163,8 @@ class Modules:
 
         def run(call: Any, argv: list[bytes]) -> bytes | Block:
             try:
-                reply: object = handler(*given, call, argv)
+                with WRITES.during(spec, call.changes):
+                    reply: object = handler(*given, ModuleCall(call), argv)
             except CommandError:
                 raise
             except Exception as wrong:  # noqa: BLE001  the module's fault, whatever it is

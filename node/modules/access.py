@@ -1,0 +1,219 @@
+"""The `call` that a module's handler gets, and its databases.
+
+They pass everything on to the node's own, except that values are the collections of `node.modules.values`,
+which stay connected to their keys, and that changes are noted (`node.modules.writes`).
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any
+
+from gossip.slots import key_slot
+from node.base.integers import INT64_MAX, INT64_MIN
+from node.keyspace.database import Database, Value
+from node.modules.collection import Collection, Home
+from node.modules.values import BY_TYPE_NAME, Hash
+from node.modules.writes import WRITES
+from node.session.call import Call
+from node.values.strings import as_bytes
+
+
+class ModuleDatabase:
+    """A database during one command. Within the command, a key always gives the same collection.
+
+    A value is `bytes`, an `int` or a collection. `slot` is the key's slot, and times are Unix milliseconds.
+    """
+
+    __slots__ = ("_collections", "_db")
+
+    def __init__(self, db: Database) -> None:
+        self._db = db
+        self._collections: dict[bytes, Collection] = {}
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._db, name)
+
+    # Reading
+
+    def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
+        """The key's value; counts a hit or a miss."""
+        return self._shown(key, slot, self._db.read(key, slot, now_ms))
+
+    def inspect(self, key: bytes, slot: int, now_ms: int) -> Value | None:
+        """Like `read`, but a miss triggers no notification."""
+        return self._shown(key, slot, Database.read(self._db, key, slot, now_ms))
+
+    def peek(self, key: bytes, slot: int, now_ms: int) -> Value | None:
+        """Like `read`, without counting."""
+        return self._shown(key, slot, self._db.peek(key, slot, now_ms))
+
+    def deadline(self, key: bytes) -> int | None:
+        home = self._empty_home(key)
+        return self._db.deadline(key) if home is None else home.deadline_ms
+
+    def _shown(self, key: bytes, slot: int, stored: Value | None) -> Value | None:
+        if isinstance(stored, bytes | int):
+            return stored
+        if (known := self._known(key)) is not None:
+            return known if stored is not None or known.value is None else None
+        if stored is None:
+            return None
+        made = BY_TYPE_NAME[stored.type_name].of(stored, Home(self._db, key, slot))
+        self._collections[key] = made
+        return made
+
+    def _known(self, key: bytes) -> Collection | None:
+        """The collection that this command already has for the key, if it is still stored there."""
+        known = self._collections.get(key)
+        if known is None:
+            return None
+        known.refresh()
+        return known if known.home is not None else None
+
+    def _empty_home(self, key: bytes) -> Home | None:
+        known = self._known(key)
+        return known.home if known is not None and known.value is None else None
+
+    # Writing
+
+    def put(self, key: bytes, slot: int, value: Value) -> None:
+        """Stores a value and clears the key's expiry time, as SET does."""
+        self.adopt(key, slot, value, None)
+
+    def put_all(self, keys: Sequence[bytes], values: Sequence[Value]) -> None:
+        for key, value in zip(keys, values, strict=True):
+            self.put(key, key_slot(key), value)
+
+    def update(self, key: bytes, slot: int, value: Value) -> None:
+        """Stores a value and keeps the key's expiry time."""
+        self.adopt(key, slot, value, self.deadline(key))
+
+    def adopt(self, key: bytes, slot: int, value: Value, deadline_ms: int | None) -> None:
+        """Stores a value with this expiry time. A collection that another key holds is copied."""
+        if not isinstance(value, Collection | bytes | bytearray) and type(value) is not int:
+            raise TypeError(f"{type(value).__name__} is not a value")
+        _check_slot(key, slot)
+        WRITES.demand_permission()
+        if (known := self._known(key)) is not None and known is not value:
+            self._let_go(key, known)
+        if isinstance(value, Collection):
+            value.refresh()
+            if value.home is not None and (value.home.db, value.home.key) != (self._db, key):
+                value = value.copy()
+            stored, value.home = value.value, Home(self._db, key, slot, deadline_ms)
+            self._collections[key] = value
+        else:
+            stored = value if isinstance(value, int) and INT64_MIN <= value <= INT64_MAX else as_bytes(value)
+        if stored is not None:
+            WRITES.note(self._db, key)
+            self._db.adopt(key, slot, stored, deadline_ms)
+        elif self._db.remove(key, slot) is not None:
+            WRITES.note(self._db, key)
+
+    def remove(self, key: bytes, slot: int) -> Value | None:
+        """Removes a key and returns its value; None if there was none."""
+        WRITES.demand_permission()
+        known = self._known(key)
+        if known is not None:
+            self._let_go(key, known)
+        stored = self._db.remove(key, slot)
+        if stored is not None:
+            WRITES.note(self._db, key)
+        if known is not None:
+            return known
+        if stored is None or isinstance(stored, bytes | int):
+            return stored
+        return BY_TYPE_NAME[stored.type_name].of(stored)
+
+    def _let_go(self, key: bytes, known: Collection) -> None:
+        known.home = None
+        del self._collections[key]
+
+    def set_deadline(self, key: bytes, deadline_ms: int) -> None:
+        """Raises KeyError if the key is missing."""
+        self._set_deadline(key, deadline_ms)
+
+    def clear_deadline(self, key: bytes) -> bool:
+        """Returns whether the key had an expiry time."""
+        if self.deadline(key) is None:
+            return False
+        self._set_deadline(key, None)
+        return True
+
+    def _set_deadline(self, key: bytes, deadline_ms: int | None) -> None:
+        WRITES.demand_permission()
+        slot = key_slot(key)
+        if (home := self._empty_home(key)) is not None:
+            home.deadline_ms = deadline_ms
+            return
+        partition = self._db.slots[slot]
+        if partition is None or key not in partition:
+            raise KeyError(key)
+        if deadline_ms is None:
+            self._db.adopt(key, slot, partition[key], None)
+        else:
+            self._db.set_deadline(key, deadline_ms)
+        WRITES.note(self._db, key)
+
+    def set_field_deadline(self, key: bytes, value: Hash, field: bytes, deadline_ms: int) -> None:  # noqa: ARG002
+        """The same as `value.set_deadline`."""
+        value.set_deadline(field, deadline_ms)
+
+    def expire_fields(self, key: bytes, slot: int, now_ms: int, limit: int = sys.maxsize) -> bool:
+        """Removes up to `limit` expired fields of a hash; returns whether the key went with the last one."""
+        self._db.expire_fields(key, slot, now_ms, limit)
+        return self._db.peek(key, slot, now_ms) is None
+
+
+def _check_slot(key: bytes, slot: int) -> None:
+    """A key in another slot's table could never be found again."""
+    if slot != key_slot(key):
+        raise ValueError(f"the key is in slot {key_slot(key)}, not {slot}")
+
+
+class ModuleCall:
+    """The context of a module's running command; it has all attributes of `node.session.call.Call`."""
+
+    def __init__(self, call: Call) -> None:
+        self._call = call
+        self._databases: dict[Database, ModuleDatabase] = {}
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._call, name)
+
+    @property
+    def db(self) -> ModuleDatabase:
+        return self._database(self._call.db)
+
+    @cached_property
+    def databases(self) -> list[ModuleDatabase]:
+        return [self._database(db) for db in self._call.databases]
+
+    def _database(self, db: Database) -> ModuleDatabase:
+        if db not in self._databases:
+            self._databases[db] = ModuleDatabase(db)
+        return self._databases[db]
+
+    def rewrite(self, *commands: list[bytes]) -> None:
+        """Propagates these commands (possibly none) instead of the running one, which has changed a key."""
+        WRITES.record(self._call.changes)
+        self._call.rewrite(*commands)
+
+    def read(self, key: bytes) -> Value | None:
+        """The value of any key of the request; counts a hit or a miss."""
+        return self.db.read(key, key_slot(key), self._call.now_ms)
+
+    def inspect(self, key: bytes) -> Value | None:
+        """Like `read`, but a miss triggers no notification."""
+        return self.db.inspect(key, key_slot(key), self._call.now_ms)
+
+    def peek(self, key: bytes) -> Value | None:
+        """Like `read`, without counting."""
+        return self.db.peek(key, key_slot(key), self._call.now_ms)
+
+    def remove(self, key: bytes) -> Value | None:
+        """Removes any key of the request and returns its value."""
+        return self.db.remove(key, key_slot(key))
