@@ -1,0 +1,112 @@
+"""What a release offers by name, and the folders of tests/fixtures/releases.
+
+    python tests/support/releases.py PORT > interface.json
+
+describes the Shoal that Python imports, and its node on that port.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import json
+import sys
+from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
+from pkgutil import iter_modules
+from typing import Any
+
+import click
+import redis
+
+RELEASES = sorted(
+    path for path in (Path(__file__).parents[1] / "fixtures/releases").iterdir() if path.is_dir()
+)
+
+
+def offered(folder: Path) -> dict[str, Any]:
+    """The recorded interface of a release."""
+    return dict(json.loads((folder / "interface.json").read_text()))
+
+
+def recorded(path: Path) -> list[tuple[str, str]]:
+    """The lines of a recording, each with its result, which is the indented line below it."""
+    lines = path.read_text().splitlines()
+    return [(line, result.removeprefix("  ")) for line, result in zip(lines[::2], lines[1::2], strict=True)]
+
+
+def json_fields(document: Any, path: str = "") -> Iterator[str]:
+    """The fields of a JSON document, as dotted paths. Addresses and node IDs are not fields."""
+    if isinstance(document, list):
+        for item in document:
+            yield from json_fields(item, path)
+    elif isinstance(document, dict):
+        for name, value in document.items():
+            if name.isidentifier() and len(name) < 40:
+                yield path + name
+                yield from json_fields(value, f"{path}{name}.")
+
+
+def verbs(command: click.Command, path: str = "ctl") -> Iterator[tuple[str, list[str]]]:
+    """Each verb with its flags, their choices and their environment variables."""
+    words: list[str] = []
+    for option in command.params:
+        if isinstance(option, click.Option):
+            words += option.opts + option.secondary_opts + ([f"${option.envvar}"] if option.envvar else [])
+        if isinstance(option.type, click.Choice):
+            words += [f"{option.opts[-1]}={choice}" for choice in option.type.choices]
+    yield path, words
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            yield from verbs(command.get_command(context, name), f"{path} {name}")
+
+
+def parameters(thing: Any) -> list[str]:
+    """The names of a function's or class's parameters; optional ones end in `=`."""
+    if not inspect.isfunction(thing) and not (inspect.isclass(thing) and inspect.isfunction(thing.__init__)):
+        return []
+    return [
+        each.name + ("" if each.default is each.empty else "=")
+        for each in inspect.signature(thing).parameters.values()
+        if each.name != "self"
+    ]
+
+
+def members(kind: type) -> dict[str, Any]:
+    """A class's public methods, attributes and fields."""
+    fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
+    found = dict.fromkeys(field.name for field in fields) | vars(kind)
+    return {name: member for name, member in found.items() if not name.startswith("_")}
+
+
+def _simulator() -> Iterator[tuple[str, list[str]]]:
+    for found in iter_modules(import_module("gossip.testing").__path__):
+        module = import_module(f"gossip.testing.{found.name}")
+        for name, thing in vars(module).items():
+            is_constant = name.isupper() and f"\n{name} = " in inspect.getsource(module)
+            if name[0] != "_" and (is_constant or getattr(thing, "__module__", "") == module.__name__):
+                yield f"{found.name}.{name}", parameters(thing)
+                for part, member in members(thing).items() if inspect.isclass(thing) else ():
+                    yield f"{found.name}.{name}.{part}", parameters(member)
+
+
+def _interface(port: int) -> dict[str, Any]:
+    from ctl.cli import cli
+    from node.modules import api
+
+    with redis.Redis(port=port, decode_responses=True, protocol=2) as node:
+        commands = sorted(node.execute_command("COMMAND LIST"))
+        directives = node.config_get("*")
+    return {
+        "commands": " ".join(commands),
+        "directives": " ".join(sorted(directives)),
+        "module api": " ".join(api.__all__),
+        "ctl": {verb: " ".join(words) for verb, words in verbs(cli)},
+        "gossip.testing": {name: " ".join(words) for name, words in _simulator()},
+    }
+
+
+if __name__ == "__main__":
+    print(json.dumps(_interface(int(sys.argv[1])), indent=0))
