@@ -74,7 +74,7 @@ cdef size_t _save_node(const BigList* big, Saving* to) noexcept nogil:
     cdef Run run = run_in(chunks_of(big) + to.place)
     cdef size_t count = 0
     cdef Item item
-    if run.count == 1:
+    if run.count == 1 and end == <Py_ssize_t> to.place + 1:
         read_text(run.sizes[0], run.start, &item)
         if item.size > NODE_BYTES:
             write_length(&to.out, LONG_STRING)

@@ -231,6 +231,20 @@ def test_encodings_of_loaded_lists(items: list[bytes], encoding: bytes) -> None:
     assert list(value) == items
 
 
+@pytest.mark.parametrize("node_size", [-5, -3, -2, -1, 2, 1000])
+@pytest.mark.parametrize(
+    "sizes", [(9000, 1, 1), (1, 9000, 1), (1, 1, 9000), (9000, 9000), (8192, 1), (8193,)]
+)
+def test_long_elements_and_their_neighbours_are_saved(
+    client: Any, node_size: int, sizes: tuple[int, ...]
+) -> None:
+    items = [bytes([65 + index]) * size for index, size in enumerate(sizes)]
+    client.call(b"CONFIG", b"SET", b"list-max-listpack-size", node_size)
+    client.call(b"RPUSH", b"l", *items)
+    client.call(b"RESTORE", b"copy", 0, client.call(b"DUMP", b"l"))
+    assert client.call(b"LRANGE", b"copy", 0, -1) == items
+
+
 def test_lists_are_compact() -> None:
     value = List.from_items([b"element:%d" % number for number in range(100_000)], DEFAULT)
     assert 1_380_000 < value.memory_bytes() < 1_450_000
