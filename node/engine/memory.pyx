@@ -13,8 +13,8 @@ Everything else comes from the C library through `allocate`, `resized` and `free
 the C library's own functions: the total would drift, and maxmemory with it.
 
 Allocation never fails. When the system runs out of memory, a reserve is released and the node shuts down
-cleanly (`is_exhausted`). If the reserve runs out too, the process aborts, as Redis does. Sizes that a client
-controls are limited where they are requested.
+cleanly (`is_exhausted`). If the reserve runs out too, the process aborts, as Redis does. A command asks
+before it makes a large allocation (`Request.has_memory`), and is refused if there is no memory for it.
 """
 
 import os
@@ -48,7 +48,6 @@ cdef extern from * nogil:
 cdef enum:
     CHUNK_BYTES = 8  # the C library's header before each allocation
     REGION_PAGES = 64
-    SYSTEM_PAGE_BYTES = 4096
     SIZES = 129  # BLOCK_BYTES_MAX // FINE_STEP_BYTES, and 0
     RESERVE_BYTES = 16 << 20
 
@@ -68,6 +67,7 @@ cdef struct Page:  # its blocks follow
     uint32_t fresh  # offset of the part that was never used
 
 
+cdef size_t _system_page_bytes = os.sysconf("SC_PAGE_SIZE")  # 4 KB on most machines, 64 KB on some ARM servers
 cdef Page* _roomy[SIZES]  # for each size, the first page with free blocks
 cdef Region* _regions  # with free pages
 cdef size_t _used_bytes, _held_bytes
@@ -189,9 +189,9 @@ cdef void give_block(char* block, size_t size) noexcept nogil:
 
 
 cdef void give_pages(char* start, size_t size) noexcept nogil:
-    """Returns the whole pages in this range of a large block to the kernel. Their content is lost."""
-    cdef size_t first = (<size_t> start + SYSTEM_PAGE_BYTES - 1) & ~<size_t> (SYSTEM_PAGE_BYTES - 1)
-    cdef size_t last = (<size_t> start + size) & ~<size_t> (SYSTEM_PAGE_BYTES - 1)
+    """Returns the system pages that lie wholly in this range to the kernel. Their content is lost."""
+    cdef size_t first = (<size_t> start + _system_page_bytes - 1) & ~(_system_page_bytes - 1)
+    cdef size_t last = (<size_t> start + size) & ~(_system_page_bytes - 1)
     if last > first:
         madvise(<void*> first, last - first, MADV_DONTNEED)
 
@@ -235,19 +235,24 @@ cdef Page* _new_page(size_t size) noexcept nogil:
 
 
 cdef void _free_page(Page* page) noexcept nogil:
+    """A system page may hold several of our pages; it is returned to the kernel with the last of them."""
     cdef Region* region = page.region
+    cdef size_t number = (<char*> page - region.start) // PAGE_BYTES
+    cdef size_t count = max(_system_page_bytes // PAGE_BYTES, 1), first = number - number % count
+    cdef uint64_t neighbours = ((<uint64_t> 1 << count) - 1) << first
     global _regions, _held_bytes
     if not region.free:
         region.next = _regions
         _regions = region
-    region.free |= <uint64_t> 1 << (<char*> page - region.start) // PAGE_BYTES
+    region.free |= <uint64_t> 1 << number
     _held_bytes -= PAGE_BYTES
-    madvise(page, PAGE_BYTES, MADV_DONTNEED)
+    if region.free & neighbours == neighbours:
+        give_pages(region.start + first * PAGE_BYTES, count * PAGE_BYTES)
 
 
 cdef Region* _new_region() noexcept nogil:
     """Maps address space for pages. They take no memory until they are used."""
-    cdef size_t size = (REGION_PAGES + 1) * PAGE_BYTES  # one extra, to align the pages to their size
+    cdef size_t alignment = max(_system_page_bytes, <size_t> PAGE_BYTES), size = REGION_PAGES * PAGE_BYTES + alignment
     cdef Region* region = <Region*> allocate(sizeof(Region))
     cdef void* start
     global _regions
@@ -255,7 +260,7 @@ cdef Region* _new_region() noexcept nogil:
     while start == MAP_FAILED:
         _give_reserve(size)
         start = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
-    region.start = <char*> ((<size_t> start + PAGE_BYTES - 1) & ~<size_t> (PAGE_BYTES - 1))
+    region.start = <char*> ((<size_t> start + alignment - 1) & ~(alignment - 1))
     region.free = ~<uint64_t> 0
     region.next = NULL
     _regions = region

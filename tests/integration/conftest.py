@@ -193,6 +193,14 @@ def starter(
 
 
 @pytest.fixture
+def command_starter(free_port: Callable[[], int], tmp_path: Path) -> Iterator[Starter]:
+    """Runs `python -m node` itself, which takes its environment from the test."""
+    starter = Starter(free_port, tmp_path, None)
+    yield starter
+    starter.stop()
+
+
+@pytest.fixture
 def start_node(starter: Starter) -> Callable[..., NodeProcess]:
     return starter.start
 
