@@ -306,8 +306,7 @@ def test_a_rewritten_aof_holds_every_type(shoal_node: Start, tmp_path: Path, as_
 def test_growth_starts_a_rewrite(shoal_node: Start, tmp_path: Path) -> None:
     node = shoal_node("--dir", str(tmp_path), "--appendonly", "yes", "--auto-aof-rewrite-min-size", "10kb")
     client = node.connect()
-    for _ in range(30):
-        client.call("SET", "a", "x" * 1000)
+    client.call("MSET", *["a", "x" * 1000] * 30)  # one write: the rewrite cannot begin in the middle
     wait_until(lambda: persistence(client)["aof_rewrites"] == "1", "a rewrite begins by itself")
     wait_until(lambda: int(persistence(client)["aof_current_size"]) < 5000, "it has an effect")
     assert "Starting automatic rewriting of AOF on" in node.logged()

@@ -108,6 +108,7 @@ async def test_keys_that_expire_one_after_the_other_are_gathered(
         return node.clock.now_ms
 
     node.clock.update = update  # type: ignore[method-assign]
+    node.cron.expire_slice_s = math.inf  # it is real time, and a pass that is cut short needs another
     node.cron.on_expired.append(passes.append)
     for ms in range(1, 501):
         client.call("PSETEX", ms, ms, "x")
