@@ -7,15 +7,17 @@ NODES ?= 6
 CLUSTER := data/shoal/cluster.json
 # How many processes run tests side by side: three for each core, since many wait for servers.
 JOBS ?= $(shell echo $$(($$(nproc) * 3)))
+SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick soak peers check format bench package wheel newest lowest constraints clean editable data-plane
+.PHONY: help up down test quick slow soak peers check format bench package wheel newest lowest constraints clean editable data-plane
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect"
 	@echo "make down         stop that cluster and remove its data"
 	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other"
+	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
 	@echo "make soak         the long tests too; SHOAL_SOAK_S=3600 lets the mixed workload between Shoal and"
 	@echo "                  redis-server run for an hour in each direction"
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
@@ -103,6 +105,10 @@ test: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest -m "not slow" --numprocesses $(JOBS) --no-loadscope-reorder --durations 10
 
 quick: test  # scripts may know it by this name
+
+# The installations are left to make package.
+slow: $(VENV)/installed-for-tests
+	@$(BIN)/python -m pytest -m slow --slow-share $(SHARE) --ignore tests/shoal/test_installation.py --durations 10
 
 soak: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest

@@ -11,6 +11,7 @@ import random
 import signal
 import socket
 import subprocess
+import zlib
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -21,8 +22,29 @@ from typing import Any
 import pytest
 
 from forked import ForkedNode, Parents, starts_of_ctl
-from programs import program, skipped_for
+from programs import lacked, program, skipped_for
 from waiting import wait_until
+
+# --- a share of the slow tests ---
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--slow-share",
+        metavar="K/N",
+        help="of the slow tests, run only the Kth of N shares; K counts modulo N",
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if share := config.getoption("--slow-share"):
+        chosen, count = map(int, share.split("/"))
+        items[:] = [
+            item
+            for item in items
+            if not item.get_closest_marker("slow") or (zlib.crc32(item.nodeid.encode()) - chosen) % count == 0
+        ]
+
 
 # --- programs of others, and free ports ---
 
@@ -38,6 +60,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     for mark in item.iter_markers("needs"):
         for name in mark.args:
             program(name)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if os.environ.get("SHOAL_REQUIRE_PROGRAMS") and (reason := lacked(report)):
+        report.outcome, report.longrepr = "failed", reason
+    return report
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -7,6 +7,8 @@
 
 A plain name is looked up on the PATH. `PEER/NAME` is the program NAME of one of the newest servers, which are
 installed beside each other under build/peers, so that tests compare with known versions.
+
+With SHOAL_REQUIRE_PROGRAMS set, as in CI, a test that lacks a program fails instead.
 """
 
 from __future__ import annotations
@@ -58,9 +60,15 @@ def program(name: str) -> str:
     return path
 
 
+def lacked(report: Any) -> str:
+    """What `missing` said, if that is why a test was skipped; else empty."""
+    if not report.skipped or not isinstance(report.longrepr, tuple):
+        return ""
+    reason = str(report.longrepr[2]).removeprefix("Skipped: ")
+    return reason if " is not installed (" in reason else ""
+
+
 def skipped_for(reports: Iterable[Any]) -> Iterator[str]:
     """Of the reports of skipped tests, a line for each program that was missing, the most wanted first."""
-    reasons = Counter(str(report.longrepr[2]).removeprefix("Skipped: ") for report in reports)
-    for reason, count in reasons.most_common():
-        if " is not installed (" in reason:
-            yield f"skipped {count} {'test' if count == 1 else 'tests'}: {reason}"
+    for reason, count in Counter(filter(None, map(lacked, reports))).most_common():
+        yield f"skipped {count} {'test' if count == 1 else 'tests'}: {reason}"

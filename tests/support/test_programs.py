@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -43,6 +46,26 @@ def test_a_mark_does_the_same(request: pytest.FixtureRequest) -> None:
         conftest.pytest_runtest_setup(request.node)
 
 
+@pytest.mark.parametrize(
+    ("required", "status", "summary"), [("", 0, "2 skipped"), ("yes", 1, "1 failed, 1 skipped")]
+)
+def test_in_ci_a_missing_one_fails_the_run(required: str, status: int, summary: str, tmp_path: Path) -> None:
+    tests = Path(__file__).parents[1]
+    (tmp_path / "test_needs.py").write_text(
+        "import programs, pytest\n"
+        "def test_program(): programs.program('no-such-program')\n"
+        "def test_other_reason(): pytest.skip('not root')\n"
+    )
+    environment = {
+        **os.environ,
+        "PYTHONPATH": f"{tests}:{tests / 'support'}",
+        "SHOAL_REQUIRE_PROGRAMS": required,
+    }
+    command = [sys.executable, "-m", "pytest", "-p", "conftest"]
+    run = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (run.returncode, summary in run.stdout) == (status, True), run.stdout
+
+
 def test_the_summary_tells_what_to_install() -> None:
     """Other reasons to skip a test are not its business."""
     wanted = [
@@ -51,7 +74,9 @@ def test_the_summary_tells_what_to_install() -> None:
         "ip is not installed (y)",
         "not root",
     ]
-    reports = [SimpleNamespace(longrepr=("file.py", 1, f"Skipped: {reason}")) for reason in wanted]
+    reports = [
+        SimpleNamespace(skipped=True, longrepr=("file.py", 1, f"Skipped: {reason}")) for reason in wanted
+    ]
     assert list(programs.skipped_for(reports)) == [
         "skipped 2 tests: ip is not installed (y)",
         "skipped 1 test: redis-cli is not installed (x)",
