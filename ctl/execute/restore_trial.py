@@ -30,7 +30,6 @@ from ctl.execute import local
 from ctl.execute.backup import Meter
 from ctl.execute.backup_rdb import Cutter, Entry
 from ctl.execute.fleet import Credentials, Fleet, concurrently, telling
-from ctl.execute.free_memory import free_bytes
 from ctl.execute.local import LocalCluster, LocalNode
 from ctl.execute.node_conf import Directive, render
 from ctl.execute.ports import Use, choose_base_port
@@ -39,6 +38,7 @@ from ctl.plan.backup import BackupError, Manifest, Shard, Transfer, slot_table
 from ctl.snapshot import Address
 from ctl.text import count, name_of
 from gossip.slots import SLOT_COUNT, key_slot
+from node.base.free_memory import free_bytes
 from node.rdb.errors import RdbError
 from node.resp.client import LinkError, Reply, ReplyError
 

@@ -23,7 +23,6 @@ from ctl.execute.backup import naming
 from ctl.execute.backup_files import READ_BYTES
 from ctl.execute.backup_link import open_link
 from ctl.execute.backup_rdb import Cutter, Entry
-from ctl.execute.free_memory import free_bytes
 from ctl.execute.keep import keep
 from ctl.execute.local import LocalCluster, LocalNode
 from ctl.execute.local_growth import next_port
@@ -35,6 +34,7 @@ from ctl.plan.engines import limits_databases, replica_version
 from ctl.plan.users import limited_by_database, parse_users
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import name_of, one_line
+from node.base.free_memory import free_bytes
 from node.rdb.errors import RdbError
 
 OF_THE_NODE = (

@@ -81,7 +81,6 @@ cdef class Plane(Request):
     cdef int[WORDS_MAX] key_words  # indexes of the arguments that are keys
     cdef int key_count
     # The session
-    cdef PyObject* session  # set while its requests are served
     cdef bint is_subscribed  # the session has subscriptions, so it may receive its own messages
     cdef uint64_t reader  # the session's id if its reads are tracked, else 0
     cdef bint is_guarded  # all its requests go to Python for now

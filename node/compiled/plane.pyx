@@ -11,6 +11,10 @@ from node.engine.memory cimport allocate, free, is_exhausted
 from node.engine.records cimport STRING_BYTES_MAX
 
 
+cdef enum:
+    LENT_BYTES_MAX = 16 << 20  # what the socket does not accept is copied, so beyond this the memory is checked
+
+
 cdef class Native:
     pass
 
@@ -68,6 +72,12 @@ cdef class Plane(Request):
         self.now_ms = self._now.now_ms
         return 0
 
+    cdef void drop_reply(self, size_t start) noexcept nogil:
+        while self._lent_count and self._lent[self._lent_count - 1].at > start:
+            self._lent_count -= 1
+            self._lent_bytes -= self._lent[self._lent_count].size
+        Request.drop_reply(self, start)
+
     cdef int reply_bulk(self, const char* data, size_t size) noexcept nogil:
         """References a long value instead of copying it, if it will not move until data changes.
 
@@ -76,7 +86,7 @@ cdef class Plane(Request):
         cdef Lent* lent
         if size <= STRING_BYTES_MAX or not self._may_lend or self.in_unit or self._lent_count == LENT_MAX:
             return Request.reply_bulk(self, data, size)
-        if self._running is None or not self._running.lends:
+        if self._running is None or not self._running.lends or self._lent_bytes > LENT_BYTES_MAX:
             return Request.reply_bulk(self, data, size)
         self.reply_length(c"$", size)
         lent = &self._lent[self._lent_count]

@@ -58,8 +58,7 @@ cdef int run_command(Plane plane, object session, Native native, size_t start, s
 cdef int _run_whole(Plane plane, object session, Native native) except -2:
     """Runs an engine command. Returns the number of changes, counting expiry, or PASS if it must block."""
     cdef object why
-    plane.begin()
-    native.whole(plane)
+    plane.run(native.whole)
     if plane.refusal.size:
         if plane.obeys:
             return PASS  # Python handles errors of commands from the primary

@@ -76,9 +76,10 @@ cdef Request run_words(Whole command, call, list argv, bint again):
     request.notes_replaced, request.notes_parts = changes.notes_replaced, changes.notes_parts
     request.out_bytes, request.obeys = 0, session.from_primary
     request.rights, request.in_unit = session.rights, session.deny_blocking
-    request.begin()
     request.is_followed, request.tries_again = bool(changes.sinks), again
-    command.run(request)
+    request.session = <PyObject*> session
+    request.run(command.run)
+    request.session = NULL
     request.db = request.on_missed = request.rights = None  # their node may shut down
     return request
 

@@ -1,5 +1,6 @@
 """A request: its arguments, its reply, and the changes to propagate. See request.pyx."""
 
+from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
@@ -12,6 +13,8 @@ from node.engine.table cimport Table
 
 cdef enum:
     NOT_RETOLD = -1
+    BULK_FRAME_BYTES = 32  # at most, around a bulk string
+    LARGE_BYTES = 1 << 20  # before it allocates more than this, a command asks whether there is memory
 
     # Results of looking up a key of a given type
     REFUSED = -1  # a value of another type
@@ -52,6 +55,7 @@ cdef class Request:
     cdef int words_room
     cdef int placed_word, placed_slot  # a key argument whose slot is already known; 0: none
     # The session
+    cdef PyObject* session  # set while its requests are served
     cdef Keyspace db
     cdef int64_t now_ms
     cdef int version  # of the protocol
@@ -62,6 +66,8 @@ cdef class Request:
     cdef char* out
     cdef size_t out_bytes
     cdef size_t _out_room
+    cdef bint may_cut  # whether a reply that grows too large is cut short
+    cdef bint is_cut  # it was: parts of it are missing
     # Changes to notify and propagate
     cdef Change* changes
     cdef int change_count
@@ -86,7 +92,7 @@ cdef class Request:
     cdef bint notes_parts  # record which parts each change affects
     cdef object on_missed  # called with each missing key and the database's number; may be None
 
-    cdef void begin(self) noexcept nogil
+    cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil
     cdef void make_room(self, int count) noexcept nogil
 
     cdef void approach_keys(self, int word, int step) noexcept nogil
@@ -117,6 +123,7 @@ cdef class Request:
     cdef bint may_wait_s(self, int word) noexcept nogil
     cdef bint may_wait_ms(self, int word) noexcept nogil
     cdef void wait_with(self, int count) noexcept nogil
+    cdef bint has_memory(self, size_t size) noexcept nogil
     cdef int refuse(self, const char* why) noexcept nogil
     cdef int refuse_word(self, const char* before, int word, const char* after) noexcept nogil
     cdef int refuse_on(self, int word, const char* after) noexcept nogil
@@ -124,7 +131,10 @@ cdef class Request:
     cdef int refuse_syntax(self) noexcept nogil
 
     cdef void forget_reply(self) noexcept nogil
-    cdef int reserve(self, size_t size) noexcept nogil
+    cdef void drop_reply(self, size_t start) noexcept nogil
+    cdef bint reserve(self, size_t size) noexcept nogil
+    cdef bint _grow(self, size_t size) noexcept nogil
+    cdef bint _may_grow(self, size_t size) noexcept nogil
     cdef int reply(self, const char* data, size_t size) noexcept nogil
     cdef int reply_length(self, char kind, int64_t length) noexcept nogil
     cdef int reply_integer(self, int64_t value) noexcept nogil

@@ -6,6 +6,10 @@ change (`changed`), and any commands that replicas must get instead of the reque
 applies both. It may be a client's connection, a transaction, a script, a primary's stream, a file, or Python.
 
 A handler that refuses a request has changed nothing.
+
+A reply can be far larger than the request and the data: `MGET k k k …`. When there is no memory for it, or it
+passes the client's output limit, it is cut: what does not fit its buffer is not written. The handler runs to
+its end, and `run` replaces the reply with an error. Only a handler that reads its own reply checks `is_cut`.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -27,15 +31,19 @@ from node.engine.records cimport KIND, NOTED, TIMED, VALUE, deadline_of, free_re
 from node.engine.table cimport approach_entry, find as find_entry, hash_of, insert, put_back, record_at, store_at, take
 from node.engine.values cimport part_due_ms, type_name
 
+from node.base.free_memory import can_allocate
+
 
 cdef enum:
     FIRST_OUT_BYTES = 16384
-    KEPT_OUT_BYTES = 1 << 20
+    REPLY_COPIES = 3  # on its way to the socket
     FIRST_WORDS = 256
     FIRST_CHANGES = 16
     FIRST_PARTS = 16
     HEAD_BYTES_MAX = 24
     FEW_BYTES_MAX = 128
+
+cdef const char* _RAN = b"-OOM the command was executed, but its reply is too large\r\n"
 
 
 cdef class Request:
@@ -59,12 +67,22 @@ cdef class Request:
         close(&self.retold)
         close(&self.refusal)
 
-    cdef void begin(self) noexcept nogil:
-        """Resets the request; call it before each handler."""
+    cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil:
+        """Runs a handler on the arguments. Its reply follows the earlier ones."""
+        cdef size_t start = self.out_bytes
         self.change_count = self.part_count = 0
         self.retold_count = NOT_RETOLD
         self.has_expired = self.waits = False
         self.refusal.size = 0
+        self.may_cut = True
+        handler(self)
+        self.may_cut = False
+        if self.is_cut:
+            self.drop_reply(start)
+            if self.change_count:
+                self.reply(_RAN, strlen(_RAN))
+            else:
+                self.refuse(b"OOM the reply is too large for the available memory or the output buffer limit")
 
     cdef void make_room(self, int count) noexcept nogil:
         """Ensures capacity for `count` arguments."""
@@ -314,6 +332,16 @@ cdef class Request:
         self.waits = self.is_followed = True
         self.retell(count)
 
+    cdef bint has_memory(self, size_t size) noexcept nogil:
+        """Whether the command may allocate this much; False if the request is refused."""
+        if size <= LARGE_BYTES or self.obeys:
+            return True
+        with gil:
+            if can_allocate(size):
+                return True
+        self.refuse(b"OOM not enough memory for this command")
+        return False
+
     cdef int refuse(self, const char* why) noexcept nogil:
         """Makes the reply this error, unless an error is already set."""
         if not self.refusal.size:
@@ -348,30 +376,45 @@ cdef class Request:
     cdef void forget_reply(self) noexcept nogil:
         """Discards the reply, and shrinks the buffer if it has grown very large."""
         self.out_bytes = 0
-        if self._out_room > KEPT_OUT_BYTES:
+        if self._out_room > LARGE_BYTES:
             free(self.out)
             self._out_room = FIRST_OUT_BYTES
             self.out = <char*> allocate(self._out_room)
 
-    cdef int reserve(self, size_t size) noexcept nogil:
-        cdef size_t room = self._out_room
-        if self.out_bytes + size > room:
-            while self.out_bytes + size > room:
-                room *= 2
-            self.out = <char*> resized(self.out, room)
-            self._out_room = room
-        return 0
+    cdef void drop_reply(self, size_t start) noexcept nogil:
+        """Discards the reply that begins at offset `start`."""
+        self.out_bytes, self.is_cut = start, False
+
+    cdef bint reserve(self, size_t size) noexcept nogil:
+        """Ensures capacity for `size` more bytes of reply; False if the reply is cut."""
+        return self.out_bytes + size <= self._out_room or self._grow(self.out_bytes + size)
+
+    cdef bint _grow(self, size_t size) noexcept nogil:
+        if self.is_cut or (self.may_cut and size > LARGE_BYTES and not self._may_grow(size)):
+            self.is_cut = True
+            return False
+        self._out_room = size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES)
+        self.out = <char*> resized(self.out, self._out_room)
+        return True
+
+    cdef bint _may_grow(self, size_t size) noexcept nogil:
+        """The output limit of a transaction or script applies to its whole reply, when that is queued."""
+        with gil:
+            if self.session != NULL and not self.in_unit and not (<object> self.session).transport.may_queue(size):
+                return False
+            return can_allocate(REPLY_COPIES * size)
 
     cdef int reply(self, const char* data, size_t size) noexcept nogil:
-        self.reserve(size)
-        memcpy(self.out + self.out_bytes, data, size)
-        self.out_bytes += size
+        if self.reserve(size):
+            memcpy(self.out + self.out_bytes, data, size)
+            self.out_bytes += size
         return 0
 
     cdef int reply_length(self, char kind, int64_t length) noexcept nogil:
         """Writes the header of a bulk string (`$`), array (`*`), map (`%`), …, or an integer (`:`)."""
         cdef char* out
-        self.reserve(HEAD_BYTES_MAX)
+        if not self.reserve(HEAD_BYTES_MAX):
+            return 0
         out = self.out + self.out_bytes
         out[0] = kind
         if 0 <= length <= 9:
@@ -389,7 +432,8 @@ cdef class Request:
 
     cdef int reply_bulk(self, const char* data, size_t size) noexcept nogil:
         cdef char* out
-        self.reserve(size + 32)
+        if not self.reserve(size + BULK_FRAME_BYTES):
+            return 0
         self.reply_length(c"$", size)
         out = self.out + self.out_bytes
         memcpy(out, data, size)

@@ -30,7 +30,7 @@ from node.engine.lists.value cimport (
     Cursor as ItemCursor, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
 )
 from node.engine.memory cimport allocate, free
-from node.engine.request cimport FOUND, Key, Request
+from node.engine.request cimport FOUND, LARGE_BYTES, Key, Request
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as MemberCursor, Member, is_set, next_member, open_cursor as open_members, set_length, spell,
 )
@@ -420,7 +420,8 @@ cdef void _reply(Request request, const Options* options, const Element* element
 
 
 cdef BigList* _made_list(Request request, const Options* options, const Element* elements, size_t count) noexcept nogil:
-    """Builds the list to store. Missing values become empty strings."""
+    """Builds the list to store; NULL if the request is refused. Missing values become empty strings."""
+    cdef size_t granted = LARGE_BYTES  # what the list may still grow by without asking
     cdef BigList* big = new_list()
     cdef Buffer name
     cdef Text found
@@ -429,13 +430,19 @@ cdef BigList* _made_list(Request request, const Options* options, const Element*
     cdef int pattern
     memset(&name, 0, sizeof(Buffer))
     for nth in range(count):
-        item.text, item.size = elements[nth].text, elements[nth].size
-        if not options.get_count:
-            push_item(big, &item, False)
-        for pattern in range(options.get_count):
-            item.text, item.size = b"", 0
-            if _look_up(request, &options.get[pattern], &elements[nth], &name, &found):
-                item.text, item.size = found.start, found.size
+        for pattern in range(max(options.get_count, 1)):
+            if not options.get_count:
+                found.start, found.size = elements[nth].text, elements[nth].size
+            elif not _look_up(request, &options.get[pattern], &elements[nth], &name, &found):
+                found.start, found.size = b"", 0
+            if found.size >= granted:
+                granted = found.size + LARGE_BYTES
+                if not request.has_memory(granted):
+                    close(&name)
+                    release(&big.head)
+                    return NULL
+            granted -= found.size + 1
+            item.text, item.size = found.start, found.size
             push_item(big, &item, False)
     close(&name)
     return big
@@ -475,7 +482,9 @@ cdef void _run(Request request, bint may_store) noexcept nogil:
             _order(request, key.record, &options, request.in_unit or options.target, &elements, &start, &stop)
     if not request.refusal.size:
         if options.target:
-            _store(request, options.target, _made_list(request, &options, elements.all + start, stop - start))
+            stored = _made_list(request, &options, elements.all + start, stop - start)
+            if stored != NULL:
+                _store(request, options.target, stored)
         else:
             _reply(request, &options, elements.all + start, stop - start)
     free(options.get)

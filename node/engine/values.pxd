@@ -91,6 +91,7 @@ cdef int register_code(int code, Load load) except -1
 cdef Load loader_of(int code) noexcept nogil
 cdef const Type* type_of(const char* record) noexcept nogil
 cdef const char* type_name(const char* record) noexcept nogil
+cdef size_t big_bytes(const char* record) noexcept nogil
 cdef int64_t part_due_ms(const char* record) noexcept nogil
 
 

@@ -16,6 +16,7 @@ from node.engine.records cimport (
 cdef enum:
     KINDS = 256
     CODES = 256
+    SAMPLES = 5
 
 cdef const Type* _small[KINDS]  # by kind and type of a record
 cdef Load[CODES] _loaders
@@ -66,6 +67,13 @@ cdef const char* type_name(const char* record) noexcept nogil:
     if type == NULL:
         return b"string"
     return type.name
+
+
+cdef size_t big_bytes(const char* record) noexcept nogil:
+    """An estimate of the memory of a big value; 0 for a small one, and for NULL."""
+    if record == NULL or not is_big(record):
+        return 0
+    return big_value(record).type.bytes(big_value(record), SAMPLES)
 
 
 cdef int64_t part_due_ms(const char* record) noexcept nogil:

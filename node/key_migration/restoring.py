@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.clients.blocking import Blocking
+from node.engine.files.reading import NO_MEMORY
 from node.engine.keys.restoring import restore_with, told_use
 from node.key_migration.loads import Loaded, Loads
 from node.observe.access import Accesses
@@ -41,5 +42,7 @@ class Restoring:
             raise CommandError(b"ERR DUMP payload version or checksum are wrong") from None
         except RdbUnsupportedError as unsupported:
             raise CommandError(b"ERR Bad data format: %b" % unsupported.text.encode()) from None
-        except RdbError:
+        except RdbError as error:
+            if error.text == NO_MEMORY:
+                raise CommandError(f"OOM {NO_MEMORY}".encode()) from None
             raise CommandError(b"ERR Bad data format") from None

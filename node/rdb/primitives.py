@@ -11,7 +11,9 @@ from __future__ import annotations
 
 from enum import Enum
 
+from node.base.free_memory import can_allocate
 from node.base.integers import parse_integer
+from node.engine.files.reading import NO_MEMORY
 from node.rdb import lzf
 from node.rdb.errors import RdbError, RdbTruncatedError
 from node.values.limits import DEFAULT, Limits
@@ -156,6 +158,8 @@ class Reader:
         length = self._checked(self.read_length())
         if length > packed_length * lzf.EXPANSION_MAX:
             raise self.error(f"{packed_length} bytes of LZF cannot expand to {length}")
+        if not can_allocate(2 * length):  # it is copied when it is stored
+            raise self.error(NO_MEMORY)
         start = self.offset
         packed = self.read_bytes(packed_length)
         try:

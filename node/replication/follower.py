@@ -586,6 +586,9 @@ class LinkTransport:
     def when_sent(self, callback: Callable[[], None]) -> None:
         callback()
 
+    def may_queue(self, size_bytes: int) -> bool:  # noqa: ARG002  nothing is ever queued
+        return True
+
     def output_bytes(self) -> int:
         return 0
 

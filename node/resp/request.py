@@ -31,6 +31,7 @@ from itertools import chain
 
 import hiredis
 
+from node.base.free_memory import can_allocate
 from node.base.integers import parse_integer
 from node.base.tokens import split_words
 from node.compiled.words import LongWord, take_words
@@ -280,6 +281,8 @@ class RequestParser:
             return self._fail(b"invalid bulk length")
         if length > MAX_UNAUTHENTICATED_BULK_BYTES and not self.authenticated:
             return self._fail(b"unauthenticated bulk length")
+        if length >= LARGE_BULK_BYTES and not can_allocate(2 * length):  # it is copied when it is stored
+            return self._fail(b"not enough memory for an argument of this length")
         self._bulk_bytes = length
         return line_end + 2
 

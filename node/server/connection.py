@@ -547,6 +547,15 @@ class Connection:
         else:
             callback()
 
+    def may_queue(self, size_bytes: int) -> bool:
+        hard_bytes = self._host.output_limit(self.session).hard_bytes
+        if not 0 < hard_bytes < size_bytes:
+            return True
+        if not self._closing:
+            self._host.output_limit_exceeded(self.session)
+            self.close(after_output=True)  # not at once, in the middle of a command
+        return False
+
     def output_bytes(self) -> int:
         if not (self._out or self._unsent or self._held):
             return 0  # the usual case, and every client is checked each second

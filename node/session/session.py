@@ -65,6 +65,9 @@ class Transport(Protocol):
     def when_sent(self, callback: Callable[[], None]) -> None:
         """Calls `callback` once when all output is sent; never if the connection closes first."""
 
+    def may_queue(self, size_bytes: int) -> bool:
+        """Whether a reply that is being built may grow to this size. If not, the connection will close."""
+
     def output_bytes(self) -> int:
         """The bytes waiting to be sent."""
 
@@ -113,6 +116,9 @@ class Gone:
 
     def when_sent(self, callback: Callable[[], None]) -> None:
         pass
+
+    def may_queue(self, size_bytes: int) -> bool:  # noqa: ARG002  nothing is ever queued
+        return True
 
     def output_bytes(self) -> int:
         return 0

@@ -52,6 +52,9 @@ class FakeTransport:
     def trust(self) -> None:
         pass
 
+    def may_queue(self, size_bytes: int) -> bool:
+        return True
+
     def output_bytes(self) -> int:
         return len(self.sent)
 

@@ -241,7 +241,7 @@ cdef void _reply(State* state, Host* host, Job* job, Request out, bint is_done) 
         push_field(state, host, lua.gettop(state), IS_COUNTED)
         job.is_counted = lua.toboolean(state, -1)
     if text != NULL:
-        out.out_bytes = start
+        out.drop_reply(start)
         out.reply(text, strlen(text))
 
 

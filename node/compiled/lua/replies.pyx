@@ -155,7 +155,10 @@ cdef Written write_reply(State* state, Host* host, Request out) noexcept nogil:
     """Replies with the value on top of the stack. Any result but WHOLE leaves a partial reply."""
     cdef Writing writing
     writing.state, writing.host, writing.end, writing.depth = state, host, out.out_bytes + host.room_bytes, 0
-    return _write(&writing, out)
+    out.may_cut = True
+    written = _write(&writing, out)
+    out.may_cut = False
+    return TOO_LONG if out.is_cut else written
 
 
 cdef Written _write(Writing* writing, Request out) noexcept nogil:
@@ -164,7 +167,7 @@ cdef Written _write(Writing* writing, Request out) noexcept nogil:
     cdef const char* text
     cdef size_t size
     cdef Written written
-    if out.out_bytes > writing.end:
+    if out.out_bytes > writing.end or out.is_cut:
         return TOO_LONG  # a table may contain itself, or appear many times in others
     if kind == STRING:
         text = lua.tolstring(state, -1, &size)
@@ -227,6 +230,8 @@ cdef void _write_line(State* state, Request out, char kind) noexcept nogil:
     else:
         out.reply(&kind, 1)
     out.reply(text, size)
+    if out.is_cut:
+        return
     line = out.out + out.out_bytes - size
     for at in range(size):
         if line[at] == c"\r" or line[at] == c"\n":

@@ -10,9 +10,19 @@ from node.compiled.rdb cimport INT8, INT32, LENGTH_32, LENGTH_64, LZF
 from node.engine.buffer cimport reserve
 from node.engine.numbers cimport write_integer
 
+from node.base.free_memory import can_allocate
+
+cdef uint64_t LARGE_BYTES = 1 << 20
 cdef uint64_t STRING_BYTES_MAX = <uint64_t> 1 << 40
 
 EMPTY = b"a value without elements"
+cdef const char* _NO_MEMORY = b"not enough memory to decompress a string"
+NO_MEMORY = _NO_MEMORY.decode()
+
+
+cdef bint _has_memory(size_t size) noexcept with gil:
+    """Whether a string can be decompressed into a buffer, which has half as much spare, and then copied."""
+    return can_allocate(size * 5 // 2)
 
 
 cdef bint read_length(Input* data, uint64_t* length) noexcept nogil:
@@ -52,6 +62,8 @@ cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil:
             return refuse(data, b"compressed data with an impossible length")
         if not has(data, packed):
             return False
+        if size > LARGE_BYTES and not _has_memory(size):
+            return refuse(data, _NO_MEMORY)
         room.size = 0
         if not unpack(data.at, packed, <unsigned char*> reserve(room, size + 1), size):
             return refuse(data, b"corrupt LZF data")

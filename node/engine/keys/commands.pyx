@@ -13,7 +13,7 @@ from node.engine.disposal cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of
 from node.engine.records cimport note_of
 from node.engine.request cimport REFUSED, Key, Request
-from node.engine.values cimport type_name
+from node.engine.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, compiled
@@ -197,6 +197,8 @@ cdef int copy(Request request) noexcept nogil:
         return request.refuse(SAME_OBJECT)
     if not request.read(&source, 1):
         return request.reply_integer(0)
+    if not request.has_memory(big_bytes(source.record)):
+        return 0
     request.select(to)
     is_done = not request.find(&target, 2) or replace
     if is_done:

@@ -10,7 +10,7 @@ from node.engine.buffer cimport reserve
 from node.engine.command cimport whole
 from node.engine.files.value cimport append_footer, close_saving, save_value
 from node.engine.request cimport Key, Request
-from node.engine.values cimport Saving
+from node.engine.values cimport Saving, big_bytes
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, READONLY, RO, compiled
@@ -21,6 +21,8 @@ cdef int dump(Request request) noexcept nogil:
     cdef Saving to
     if not request.read(&key, 1):
         return request.reply_null()
+    if not request.has_memory(big_bytes(key.record) * 3 // 2):  # a buffer grows by half
+        return 0
     memset(&to, 0, sizeof(Saving))
     to.compresses, to.reader = request.db.small.dump_compressed, request.db.small.dump_reader
     reserve(&to.out, 1)

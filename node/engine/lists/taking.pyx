@@ -17,22 +17,28 @@ from node.engine.lists.value cimport (
 )
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.popping cimport Wanted, read_wanted
-from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request
+from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, REFUSED, Key, Request
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
 from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, RW, WRITE, compiled
 
 
-cdef size_t _take_one(Request request, Key* key, bint left) noexcept nogil:
-    """Pops the first or last element and replies with it; returns its size."""
+cdef Item _end_item(const char* record, bint left) noexcept nogil:
+    """The first or last element."""
     cdef Cursor cursor
     cdef Item item
     if left:
-        open_cursor(&cursor, key.record, 0, 1)
+        open_cursor(&cursor, record, 0, 1)
         next_item(&cursor, &item)
     else:
-        open_cursor(&cursor, key.record, list_length(key.record), 1)
+        open_cursor(&cursor, record, list_length(record), 1)
         item_before(&cursor, &item)
+    return item
+
+
+cdef size_t _take_one(Request request, Key* key, bint left) noexcept nogil:
+    """Pops the first or last element and replies with it; returns its size."""
+    cdef Item item = _end_item(key.record, left)
     request.reply_bulk(item.text, item.size)
     drop_ends(key, &request.db.small, left, not left)
     return item.size
@@ -190,6 +196,8 @@ cdef bint _move(Request request, bint from_left, bint to_left) noexcept nogil:
     found = find_list(request, &target, 2)
     if found == REFUSED:
         return True
+    if not request.reserve(_end_item(source.record, from_left).size + BULK_FRAME_BYTES):
+        return True  # the element is pushed from the reply, so that must be whole
     if found == MISSING:
         create_list(request, &target)
         request.find(&source, 1)  # its entry may have moved

@@ -18,6 +18,7 @@ from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport is_big
 from node.engine.request cimport REFUSED, Key, Request
+from node.engine.values cimport big_bytes
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, approach_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,
@@ -344,6 +345,18 @@ cdef int _reply_outcome(Request request, Operation operation) noexcept nogil:
     return 0
 
 
+cdef bint _has_memory(Request request, const Sources* sources, Operation operation) noexcept nogil:
+    """Whether there is memory for the largest possible result; False if the request is refused."""
+    cdef size_t size = big_bytes(sources.all[0].record)
+    cdef int nth
+    for nth in range(1, sources.count):
+        if operation == _unite:
+            size += big_bytes(sources.all[nth].record)
+        elif operation == _intersect and size:
+            size = min(size, big_bytes(sources.all[nth].record))
+    return request.has_memory(size)
+
+
 cdef int _store_outcome(Request request, Operation operation, const char* event) noexcept nogil:
     cdef Sources sources
     cdef Outcome outcome
@@ -351,7 +364,7 @@ cdef int _store_outcome(Request request, Operation operation, const char* event)
     memset(&outcome, 0, sizeof(Outcome))
     outcome.stores = True
     request.approach_keys(1, 1)
-    is_read = _read_sources(request, &sources, 2, request.count - 2)
+    is_read = _read_sources(request, &sources, 2, request.count - 2) and _has_memory(request, &sources, operation)
     if is_read:
         operation(request, &sources, &outcome)
     _close(&sources)

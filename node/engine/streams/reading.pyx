@@ -425,7 +425,7 @@ cdef const char* _reply_delivered(
     """Replies with an entry, plus its idle time and delivery count for CLAIM. Returns where it ends."""
     cdef size_t place = request.out_bytes
     cdef const char* behind = reply_entry(request, cursor, entry)
-    if claims:
+    if claims and not request.is_cut:
         request.out[place + 1] = c"4"  # the array has 4 elements instead of 2
         request.reply_integer(idle_ms)
         request.reply_integer(times)

@@ -4,6 +4,10 @@ from node.engine.records cimport big_value, is_big
 from node.engine.values cimport Type, Value
 
 
+cdef enum:
+    SPARE_SHARE = 8  # a string that grows gets an eighth of its size as spare capacity
+
+
 cdef struct BigString:
     Value head
     char* start

@@ -8,7 +8,6 @@ from node.engine.memory cimport allocate, free, give_pages, resized
 
 cdef enum:
     FREED_BYTES = 1 << 20  # per step
-    SPARE_SHARE = 8  # a string that grows gets an eighth of its size as spare capacity
 
 
 cdef BigString* new_string(const char* text, size_t size) noexcept nogil:

@@ -17,7 +17,7 @@ from node.engine.records cimport STRING, STRING_BYTES_MAX, VALUE
 from node.engine.request cimport MISSING, REFUSED, Key, Request
 from node.engine.strings.big cimport BigString, new_string
 from node.engine.strings.bits cimport combine, count_bits, find_bit
-from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, read_string
+from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, read_string
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DENYOOM, FAST, OW, READONLY, RO, RW, UPDATE, VARIABLE_FLAGS, WRITE, compiled
@@ -71,7 +71,7 @@ cdef int setbit(Request request) noexcept nogil:
         return 0
     if not parse_integer(request.words[3], request.sizes[3], &bit) or bit & ~1:
         return request.refuse(BAD_BIT)
-    if find_string(request, &key, 1, &text) == REFUSED:
+    if find_string(request, &key, 1, &text) == REFUSED or not may_grow_string(request, &key, (offset >> 3) + 1):
         return 0
     place, old = offset >> 3, _bit_at(&text, offset)
     if old != bit or place >= text.size:
@@ -199,7 +199,7 @@ cdef int bitop(Request request) noexcept nogil:
         if read_string(request, &key, 3 + at, &texts[at]) == REFUSED:
             break
         size = max(size, texts[at].size)
-    else:
+    if not request.refusal.size and request.has_memory(size * (3 if operation == c"1" else 1)):
         if size <= STRING_BYTES_MAX:
             _combine(<unsigned char*> few, size, texts, count, operation)
         else:
@@ -442,6 +442,8 @@ cdef void _change_fields(Request request, const Step* steps, int count) noexcept
     for at in range(count):
         if steps[at].what != GET:
             size = max(size, <size_t> ((steps[at].offset + steps[at].width + 7) >> 3))
+    if not may_grow_string(request, &key, size):
+        return
     has_changed = size > text.size  # replicas must grow the string too
     start = edit_string(request, &key, size)
     request.reply_length(c"*", count)

@@ -197,7 +197,6 @@ cdef int _reply_string(Request request, const Text* a, const Runs* found) noexce
     cdef size_t at, size = 0
     for at in range(found.count):
         size += found.runs[at].size
-    request.reserve(size + 32)
     request.reply_length(c"$", size)
     for at in range(found.count, 0, -1):
         request.reply(a.start + found.runs[at - 1].a, found.runs[at - 1].size)
@@ -214,6 +213,8 @@ cdef int lcs(Request request) noexcept nogil:
         return request.refuse(b"ERR String too long for LCS")
     if <int64_t> ((a.size + 1) * (b.size + 1)) > longest_string(request) // CELL_BYTES:
         return request.refuse(b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+    if not request.has_memory((256 + (1 if asked.length else a.size + 1)) * _words(&b) * 8):
+        return 0
     if asked.length:
         return request.reply_integer(_length(&a, &b))
     found.runs, found.count, found.room = NULL, 0, 0

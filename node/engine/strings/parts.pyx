@@ -9,16 +9,16 @@ from libc.string cimport memcpy
 
 from node.engine.command cimport whole
 from node.engine.request cimport FOUND, REFUSED, Key, Request
-from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, put_string, read_string
+from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, put_string, read_string
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, READONLY, RO, RW, UPDATE, WRITE, compiled
 
 
-cdef bint _fits(Request request, int64_t size) noexcept nogil:
+cdef bint _fits(Request request, const Key* key, int64_t size) noexcept nogil:
     """Whether a string may grow to this size; if not, refuses the request."""
     if 0 <= size <= longest_string(request):
-        return True
+        return may_grow_string(request, key, size)
     request.refuse(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")
     return False
 
@@ -28,7 +28,7 @@ cdef int append(Request request) noexcept nogil:
     cdef Text text
     cdef int found = find_string(request, &key, 1, &text)
     cdef size_t before = text.size, size = before + request.sizes[2]
-    if found == REFUSED or not _fits(request, size):
+    if found == REFUSED or not _fits(request, &key, size):
         return 0
     if found == FOUND:
         memcpy(edit_string(request, &key, size) + before, request.words[2], request.sizes[2])
@@ -51,7 +51,7 @@ cdef int setrange(Request request) noexcept nogil:
         return 0
     size = text.size
     if request.sizes[3]:
-        if not _fits(request, <int64_t> (<size_t> offset + request.sizes[3])):
+        if not _fits(request, &key, <int64_t> (<size_t> offset + request.sizes[3])):
             return 0
         size = max(size, <size_t> offset + request.sizes[3])
         memcpy(edit_string(request, &key, size) + offset, request.words[3], request.sizes[3])

@@ -16,6 +16,7 @@ cdef bint string_at(const char* record, Text* text) noexcept nogil
 cdef int read_string(Request request, Key* key, int word, Text* text) noexcept nogil
 cdef int find_string(Request request, Key* key, int word, Text* text) noexcept nogil
 cdef int64_t longest_string(Request request) noexcept nogil
+cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil
 
 cdef void put_string(Request request, Key* key, const char* text, size_t size) noexcept nogil
 cdef void put_bytes(Request request, Key* key, const char* text, size_t size) noexcept nogil

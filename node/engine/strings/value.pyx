@@ -13,7 +13,7 @@ from node.engine.records cimport (
     EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, changed_record, integer_of, stretched_record, value_bytes, value_of,
 )
 from node.engine.request cimport FOUND, MISSING, REFUSED
-from node.engine.strings.big cimport big_string, is_big_string, new_string, resize_string
+from node.engine.strings.big cimport SPARE_SHARE, big_string, is_big_string, new_string, resize_string
 from node.engine.table cimport put_back, replace
 
 
@@ -62,6 +62,12 @@ cdef int find_string(Request request, Key* key, int word, Text* text) noexcept n
 cdef int64_t longest_string(Request request) noexcept nogil:
     """The maximum length of a string. What the primary has accepted is never refused."""
     return INT64_MAX if request.obeys else request.db.small.string_bytes
+
+
+cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil:
+    """Whether there is memory to edit the key's string to `size` bytes; False if the request is refused."""
+    cdef size_t room = big_string(key.record).room if key.record != NULL and is_big_string(key.record) else 0
+    return size <= room or request.has_memory(size + size // SPARE_SHARE - room)
 
 
 # Storing

@@ -16,6 +16,7 @@ from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
 from node.engine.request cimport Key, Request
+from node.engine.values cimport big_bytes
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as SetCursor, Member as SetMember, has_member, is_set, next_member as next_in_set,
     open_cursor as open_set, set_length, spell,
@@ -288,12 +289,24 @@ cdef BigZset* _difference(Operands* operands) noexcept nogil:
 ctypedef BigZset* (*Operation)(Operands* operands) noexcept nogil
 
 
+cdef bint _has_memory(Request request, const Operands* operands, Operation operation) noexcept nogil:
+    """Whether there is memory for the largest possible result; False if the request is refused."""
+    cdef size_t size = big_bytes(operands.sources[0].record)
+    cdef int nth
+    for nth in range(1, operands.count):
+        if operation == _union:
+            size += big_bytes(operands.sources[nth].record)
+        elif operation == _intersection and size:
+            size = min(size, big_bytes(operands.sources[nth].record))
+    return request.has_memory(size)
+
+
 cdef int _reply_result(Request request, Operation operation, int options, const char* none) noexcept nogil:
     cdef Operands operands
     cdef BigZset* result
     cdef char* record
     cdef Span span
-    if _read_operands(request, &operands, 1, options, none):
+    if _read_operands(request, &operands, 1, options, none) and _has_memory(request, &operands, operation):
         result = operation(&operands)
         record = new_record(NULL, 0, VALUE, <const char*> &result, 8, 0, NULL)
         span.start, span.stop = 0, result.ranking.count
@@ -309,7 +322,7 @@ cdef int _store_result(
     cdef Operands operands
     cdef BigZset* result = NULL
     cdef bint counts = False
-    if _read_operands(request, &operands, 2, options, none):
+    if _read_operands(request, &operands, 2, options, none) and _has_memory(request, &operands, operation):
         counts = operands.sources[0].counts
         result = operation(&operands)
     _close(&operands)

@@ -14,12 +14,13 @@ from node.engine.doubles cimport parse_bound
 from node.engine.records cimport DOUBLE, new_record
 from node.engine.request cimport FOUND, REFUSED, Key, Request
 from node.engine.table cimport hash_of, insert
+from node.engine.values cimport big_bytes
 from node.engine.zsets.common cimport (
     ALONE, WITH_SCORES, drop_if_empty, find_zset, read_zset, reply_span, store_zset,
 )
 from node.engine.zsets.value cimport (
     Cursor, LexRange, Member, ScoreRange, Span, BigZset, lex_span, new_zset, next_member, open_cursor, order_all, rank_span,
-    remove_span, score_span,
+    remove_span, score_span, zset_length,
 )
 
 from node.registry.keyspec import key as key_at
@@ -203,9 +204,12 @@ cdef int zrangestore(Request request) noexcept nogil:
     found = read_zset(request, &key, 2)
     if found == REFUSED:
         return 0
-    stored = new_zset()
     if found:
         span = _span(key.record, &wanted)
+        if not request.has_memory(big_bytes(key.record) // zset_length(key.record) * (span.stop - span.start)):
+            return 0
+    stored = new_zset()
+    if found:
         open_cursor(&cursor, key.record, span.start, span.stop)
         while next_member(&cursor, &member):
             insert(

@@ -62,6 +62,9 @@ class ReplicaTransport:
     def when_sent(self, callback: Callable[[], None]) -> None:
         callback()
 
+    def may_queue(self, size_bytes: int) -> bool:
+        return True
+
     def output_bytes(self) -> int:
         return 0
 

@@ -1,0 +1,165 @@
+"""Requests that need more memory than there is get an error, and the node goes on."""
+
+from __future__ import annotations
+
+import resource
+import struct
+
+import hiredis
+import pytest
+
+from node.compiled.crc64 import crc64
+
+MB = 1 << 20
+MEMBER = "m" * 1024
+TOO_LARGE = "OOM the reply is too large for the available memory or the output buffer limit"
+NO_MEMORY = "OOM not enough memory for this command"
+
+
+def _limit(node, more_bytes: int) -> None:
+    """Leaves the node that much address space."""
+    with open(f"/proc/{node.process.pid}/statm") as statm:
+        size_bytes = int(statm.read().split()[0]) * resource.getpagesize()
+    resource.prlimit(node.process.pid, resource.RLIMIT_AS, (size_bytes + more_bytes, resource.RLIM_INFINITY))
+
+
+def _error(reply) -> str:
+    assert isinstance(reply, hiredis.ReplyError), repr(reply)[:100]
+    return str(reply)
+
+
+@pytest.fixture(scope="module")
+def node(module_starter):
+    """One with 48 MB left, and values larger than that."""
+    node = module_starter.start_ready("--save", "", "--rdbcompression", "no")
+    client = node.connect()
+    client.call("SADD", "set", MEMBER)
+    client.call("HSET", "hash", MEMBER, "v", "f", "v" * MB)
+    client.call("ZADD", "zset", 1, MEMBER)
+    client.call("VADD", "vectors", "VALUES", 1, 1, MEMBER)
+    client.call("SET", "string", "v" * MB)
+    client.call("SETRANGE", "big string", 60 * MB, "v")
+    for member in range(60):
+        client.call("SADD", "big set", b"%d" % member + bytes(MB))
+    client.call("ZUNIONSTORE", "big zset", 1, "big set")
+    client.call("RPUSH", "big element", bytes(60 * MB))
+    client.call("EVAL", "return 1", 0)
+    client.call("MEMORY", "PURGE")
+    _limit(node, 48 * MB)
+    return node
+
+
+@pytest.fixture(params=["array", "inline"])
+def call(request, node):
+    """Sends a command in each of the two forms, and checks afterwards that no key has changed."""
+    client = node.connect()
+    keys = client.call("DBSIZE")
+
+    def inline(*arguments):
+        client.send(" ".join(f'"{argument}"' for argument in arguments).encode() + b"\r\n")
+        return client.reply()
+
+    yield inline if request.param == "inline" else client.call
+    assert client.call("DBSIZE") == keys
+    assert client.call("LLEN", "big element") == 1
+
+
+LARGE_REPLIES = [
+    ["SRANDMEMBER", "set", -2_000_000],
+    ["HRANDFIELD", "hash", -2_000_000, "WITHVALUES"],
+    ["ZRANDMEMBER", "zset", -2_000_000, "WITHSCORES"],
+    ["VRANDMEMBER", "vectors", -2_000_000],
+    ["MGET", *["string"] * 1000],
+    ["HMGET", "hash", *["f"] * 1000],
+    ["SMEMBERS", "big set"],
+    ["LMOVE", "big element", "other", "LEFT", "LEFT"],
+]
+
+
+@pytest.mark.parametrize("command", LARGE_REPLIES, ids=lambda command: command[0])
+def test_a_reply_that_is_too_large_is_an_error(call, command):
+    assert _error(call(*command)) == TOO_LARGE
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["SETRANGE", "new", 500 * MB, "v"],
+        ["SETRANGE", "string", 500 * MB, "v"],
+        ["SETBIT", "new", 4000 * MB, 1],
+        ["BITFIELD", "new", "SET", "u8", 4000 * MB, 1],
+        ["BITOP", "NOT", "new", "big string"],
+        ["COPY", "big set", "new"],
+        ["DUMP", "big set"],
+        ["SUNIONSTORE", "new", "set", "big set"],
+        ["SINTERSTORE", "new", "big set", "big set"],
+        ["ZUNIONSTORE", "new", 2, "zset", "big zset"],
+        ["ZDIFF", 2, "big zset", "zset"],
+        ["ZRANGESTORE", "new", "big zset", 0, -1],
+        ["SORT", "big set", "BY", "nothing", "STORE", "new"],
+        ["LCS", "missing", "big string"],
+    ],
+    ids=lambda command: command[0],
+)
+def test_a_value_that_is_too_large_is_refused(call, command):
+    assert _error(call(*command)) == NO_MEMORY
+
+
+def test_a_small_result_of_large_values_is_computed(call):
+    assert call("ZINTER", 2, "big zset", "zset") == []
+    assert call("SETRANGE", "big string", 0, "v") == 60 * MB + 1
+
+
+def test_the_other_commands_of_a_transaction_run(call):
+    call("MULTI")
+    call("STRLEN", "string")
+    call("SRANDMEMBER", "set", -2_000_000)
+    call("SCARD", "set")
+    first, second, third = call("EXEC")
+    assert (first, _error(second), third) == (MB, TOO_LARGE, 1)
+
+
+def test_a_script_gets_the_error(call):
+    assert _error(call("EVAL", "return redis.pcall('SRANDMEMBER', 'set', -2000000)", 0)) == TOO_LARGE
+
+
+def test_a_script_returns_one_string_too_often(call):
+    script = "local s, t = string.rep('v', 100000), {} for i = 1, 2000 do t[i] = s end return t"
+    assert _error(call("EVAL", script, 0)) == "ERR not enough memory"
+
+
+def test_a_write_says_that_it_was_executed(call):
+    reply = call("HGETEX", "hash", "EX", 5000, "FIELDS", 1000, *["f"] * 1000)
+    assert _error(reply) == "OOM the command was executed, but its reply is too large"
+    assert call("HPERSIST", "hash", "FIELDS", 1, "f") == [1]
+
+
+def test_an_argument_that_is_too_large_is_refused_before_it_arrives(node):
+    replies = node.connect().lines(b"*3\r\n$3\r\nSET\r\n$3\r\nnew\r\n$%d\r\n" % (400 * MB))
+    assert replies == ["ERR Protocol error: not enough memory for an argument of this length"]
+    assert node.connect().call("EXISTS", "new") == 0
+
+
+@pytest.mark.parametrize("head", [b"\0", b"\x02\x01"], ids=["string", "set"])
+def test_a_payload_that_decompresses_to_too_much_is_refused(node, head):
+    packed = b"\0\0" + b"\xe0\xff\0" * 300_000  # LZF: a zero, and then 264 more at a time
+    payload = (
+        head + b"\xc3" + struct.pack(">BIBI", 0x80, len(packed), 0x80, 1 + 264 * 300_000) + packed + b"\x0a\0"
+    )
+    client = node.connect()
+    reply = client.call("RESTORE", "new", 0, payload + struct.pack("<Q", crc64(payload)))
+    assert _error(reply) == "OOM not enough memory to decompress a string"
+    assert client.call("EXISTS", "new") == 0
+
+
+def test_a_reply_is_not_built_beyond_the_output_limit(shoal_node):
+    node = shoal_node("--client-output-buffer-limit", "normal 4mb 0 0")
+    client, observer = node.connect(), node.connect()
+    client.call("SADD", "set", MEMBER)
+    assert _error(client.call("SRANDMEMBER", "set", -2_000_000)) == TOO_LARGE
+    assert client.is_closed()
+    assert b"client_output_buffer_limit_disconnections:1\r" in observer.call("INFO", "stats")
+    with open(f"/proc/{node.process.pid}/status") as status:
+        peak_kb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM:"))
+    assert peak_kb < 500_000
+    assert observer.call("EVAL", "return #redis.call('SRANDMEMBER', 'set', -10000)", 0) == 10_000
