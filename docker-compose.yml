@@ -41,7 +41,8 @@ x-node: &node
     - ${SHOAL_PASSWORD:-}
     - --masterauth
     - ${SHOAL_PASSWORD:-}
-  stop_grace_period: 15s
+  # A large data set takes minutes to save, and to load (start_period).
+  stop_grace_period: 600s
   restart: unless-stopped
   ulimits:
     nofile: 16384
@@ -50,7 +51,7 @@ x-node: &node
     interval: 2s
     timeout: 3s
     retries: 5
-    start_period: 20s
+    start_period: 600s
 
 x-environment: &environment
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}

@@ -39,7 +39,7 @@ WORKDIR /data
 VOLUME /data
 EXPOSE 6379 16379
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=3 CMD ["node-health"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=600s --retries=3 CMD ["node-health"]
 # start-node execs the node, which handles signals itself as process 1.
 ENTRYPOINT ["start-node"]
 # Protected mode is of no use in a container: the published ports decide who can reach the node.

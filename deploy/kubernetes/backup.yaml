@@ -25,6 +25,7 @@ spec:
       template:
         spec:
           restartPolicy: Never
+          enableServiceLinks: false
           securityContext:
             runAsNonRoot: true
             runAsUser: 999

@@ -57,8 +57,10 @@ spec:
     metadata:
       labels: {app: shoal}
     spec:
-      # preStop hands the slots over, then the node saves.
-      terminationGracePeriodSeconds: 60
+      # preStop hands the slots over, then the node saves. A large data set takes minutes.
+      terminationGracePeriodSeconds: 600
+      # The Service "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 999
@@ -122,6 +124,7 @@ spec:
           startupProbe:
             exec: {command: [node-health]}
             periodSeconds: 2
+            timeoutSeconds: 3
             # Ten minutes for a large data set to load.
             failureThreshold: 300
           # An upgrade moves to the next pod only when this one is in sync with its primary.
@@ -166,6 +169,7 @@ spec:
   template:
     spec:
       restartPolicy: OnFailure
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 999

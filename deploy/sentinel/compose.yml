@@ -19,7 +19,8 @@ x-shoal: &shoal
   security_opt: ["no-new-privileges:true"]
   read_only: true
   tmpfs: [/tmp]
-  stop_grace_period: 15s
+  # A large data set takes minutes to save, and to load (start_period).
+  stop_grace_period: 600s
   restart: unless-stopped
   ulimits:
     nofile: 16384
@@ -28,7 +29,7 @@ x-shoal: &shoal
     interval: 2s
     timeout: 3s
     retries: 5
-    start_period: 20s
+    start_period: 600s
 
 x-environment: &environment
   SHOAL_ANNOUNCE: ${SHOAL_ANNOUNCE:-127.0.0.1}

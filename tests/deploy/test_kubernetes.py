@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -78,6 +79,54 @@ def environment(node: Mapping[str, Any], name: str, address: str) -> dict[str, s
     return {variable["name"]: value(variable) for variable in node["env"]}
 
 
+def service_links(manifests: Mapping[str, Any]) -> dict[str, str]:
+    """The variables that a kubelet adds for the API server and for each Service that has a cluster IP.
+
+    The manifests turn them off, but one that is derived from them may not. Every address is 127.0.0.1 here.
+    """
+    services = {"kubernetes": [{"name": "https", "port": 443}]}
+    for each in manifests.values():
+        if each["kind"] == "Service" and each["spec"].get("clusterIP") != "None":
+            services[each["metadata"]["name"]] = each["spec"]["ports"]
+    links = {}
+    for name, ports in services.items():
+        own = {"SERVICE_HOST": "127.0.0.1", "SERVICE_PORT": ports[0]["port"]}
+        own["PORT"] = f"tcp://127.0.0.1:{ports[0]['port']}"
+        for port in ports:
+            number = port["port"]
+            own[f"SERVICE_PORT_{port['name']}"] = own[f"PORT_{number}_TCP_PORT"] = number
+            own[f"PORT_{number}_TCP"] = f"tcp://127.0.0.1:{number}"
+            own[f"PORT_{number}_TCP_PROTO"], own[f"PORT_{number}_TCP_ADDR"] = "tcp", "127.0.0.1"
+        links |= {f"{name}_{key}".upper().replace("-", "_"): str(value) for key, value in own.items()}
+    return links
+
+
+def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
+    manifests: Mapping[str, Any], root: Path, tmp_path: Path, private_network: list[str]
+) -> None:
+    node = container(manifests["StatefulSet"])
+    variables = {**service_links(manifests), **environment(node, "shoal-0", "127.0.0.1")}
+    assert variables["SHOAL_PORT"] == "tcp://127.0.0.1:6379"
+    path = f"{root / 'deploy' / 'bin'}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
+    hooks = node["lifecycle"]
+    steps = (hooks["postStart"], node["startupProbe"], node["readinessProbe"], node["livenessProbe"])
+    script = [
+        "ip link set lo up",
+        shlex.join(["start-node", *substituted(node["args"], variables), "--bind", "127.0.0.1"]) + " &",
+        "until redis-cli PING 2>&1 | grep -q NOAUTH; do kill -0 $!; sleep 0.05; done",
+        *(shlex.join(step["exec"]["command"]) for step in steps),
+        "ctl cluster call PING --addr 6379",
+        shlex.join(hooks["preStop"]["exec"]["command"]),
+        "kill $!; wait $!",
+    ]
+    done = subprocess.run(
+        [*private_network, "sh", "-ec", "\n".join(script)],
+        cwd=tmp_path, env={"PATH": path, "HOSTNAME": "shoal-0", **variables},
+        capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False,
+    )  # fmt: skip
+    assert (done.returncode, done.stderr) == (0, ""), done.stdout
+
+
 def substituted(words: list[str], variables: Mapping[str, str]) -> list[str]:
     return [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in words]
 
@@ -88,6 +137,7 @@ class Pods:
     def __init__(self, manifests: Mapping[str, Any], root: Path, directory: Path) -> None:
         self.node = container(manifests["StatefulSet"])
         self.job = container(manifests["Job"])
+        self.links = service_links(manifests)
         self.root = root
         self.directory = directory
         self.names = [f"shoal-{number}" for number in range(manifests["StatefulSet"]["spec"]["replicas"])]
@@ -134,7 +184,7 @@ class Pods:
         hosts = 'mount --bind "$0" /etc/hosts; exec "$@"'
         named = ["unshare", "--mount", "sh", "-c", hosts, str(self.directory / "hosts")]
         bin_ = f"{self.root / 'deploy' / 'bin'}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
-        variables = {"PATH": bin_, **environment(self.node, name, self.addresses[name])}
+        variables = {"PATH": bin_, **self.links, **environment(self.node, name, self.addresses[name])}
         variables["SHOAL_RESTART_DELAY"] = "0"  # nobody is killed here
         prefix = ["ip", "netns", "exec", self.prefix + name]
         return subprocess.Popen([*prefix, *named, *words], text=True, env=variables, **options)
