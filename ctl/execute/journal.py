@@ -13,8 +13,9 @@ a step got: steps are idempotent and check the cluster first. A last line trunca
 since its action had not started.
 
 Journals of a local cluster are in its directory, all others under $XDG_STATE_HOME/shoal (or
-~/.local/state/shoal). The node ids in a journal's plan identify its cluster. The file is locked (flock) while
-a ctl works on it, and private, since a plan may hold a password.
+~/.local/state/shoal; without a writable home, $TMPDIR/shoal-UID). The node ids in a journal's plan identify
+its cluster. The file is locked (flock) while a ctl works on it, and private, since a plan may hold a
+password.
 """
 
 from __future__ import annotations
@@ -40,17 +41,47 @@ if TYPE_CHECKING:
 
 FORMAT = 1
 SUFFIX = ".journal"
+IN_HOME = Path(".local/state/shoal")
 
 
 def state_directory() -> Path:
-    """The directory for journals of clusters that are not local."""
-    home = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    return Path(home) / "shoal"
+    """The directory for new journals of clusters that are not local."""
+    usual = _usual_directory()
+    if usual is not None and (os.environ.get("XDG_STATE_HOME") or _can_write(usual)):
+        return usual
+    return _temporary_directory() or usual or Path("/") / IN_HOME
 
 
 def journals_of(local: LocalCluster | None) -> list[Path]:
     """The directories that may hold a cluster's journals; new journals go into the first."""
-    return [*([local.directory / JOURNALS] if local else []), state_directory()]
+    directories = (local.directory / JOURNALS if local else None, state_directory(), _usual_directory())
+    return list(dict.fromkeys(filter(None, directories)))
+
+
+def _usual_directory() -> Path | None:
+    """None for a user ID without a name and without HOME."""
+    if chosen := os.environ.get("XDG_STATE_HOME"):
+        return Path(chosen) / "shoal"
+    try:
+        return Path.home() / IN_HOME
+    except RuntimeError:
+        return None
+
+
+def _can_write(directory: Path) -> bool:
+    nearest = next(each for each in (directory, *directory.parents) if os.path.exists(each))
+    return os.path.isdir(nearest) and os.access(nearest, os.W_OK | os.X_OK)
+
+
+def _temporary_directory() -> Path | None:
+    """Creates it. None unless it is private: a journal may hold a password, and commands to run."""
+    directory = Path(os.environ.get("TMPDIR") or "/tmp") / f"shoal-{os.getuid()}"
+    try:
+        directory.mkdir(mode=0o700, exist_ok=True)
+        found = directory.lstat()
+    except OSError:
+        return None
+    return directory if found.st_uid == os.getuid() and not found.st_mode & 0o077 else None
 
 
 @dataclass(frozen=True)
@@ -91,7 +122,8 @@ class Journal:
             descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
         except OSError as error:
             raise CtlError(
-                f"cannot write a journal to {directory}: {error.strerror}", "Nothing was done."
+                f"cannot write a journal to {directory}: {error.strerror}",
+                "Nothing was done. Outside a local cluster, XDG_STATE_HOME names another place.",
             ) from error
         journal = cls(path, descriptor)
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -178,7 +210,7 @@ def at_work(found: Unfinished) -> bool:
 
 
 def _paths(directory: Path) -> list[Path]:
-    return sorted(directory.glob(f"*{SUFFIX}")) if directory.is_dir() else []
+    return sorted(directory.glob(f"*{SUFFIX}")) if os.access(directory, os.R_OK | os.X_OK) else []
 
 
 def read(path: Path) -> Unfinished | None:

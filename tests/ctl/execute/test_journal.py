@@ -90,7 +90,7 @@ def test_a_directory_that_cannot_be_written_stops_before_anything_is_done(
     (tmp_path / "file").write_text("")
     with pytest.raises(CtlError, match="cannot write a journal") as caught:
         Journal.create(tmp_path / "file" / "state", change)
-    assert caught.value.hint == "Nothing was done."
+    assert caught.value.hint.startswith("Nothing was done.")
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
@@ -104,9 +104,9 @@ def test_a_full_disk_stops_before_the_next_step(tmp_path: Path, change: Change) 
     journal.close()
 
 
-def test_where_journals_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_where_journals_are_kept(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", "/x")
     assert state_directory() == Path("/x/shoal")
     monkeypatch.delenv("XDG_STATE_HOME")
-    monkeypatch.setenv("HOME", "/h")
-    assert state_directory() == Path("/h/.local/state/shoal")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert state_directory() == tmp_path / ".local/state/shoal"
