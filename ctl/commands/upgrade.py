@@ -92,4 +92,5 @@ async def _program(where: Target, server: tuple[str, ...], restart_command: str 
     if where.local is not None and server:
         local = where.local
         former = {str(local.address(node)): node.server or local.server for node in local.nodes}
-    return Program(server, former, restart_command or "", await version_of(server) if server else "")
+    name = await version_of(server) if server else ""
+    return Program(server, former, restart_command or "", name or "")

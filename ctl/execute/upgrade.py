@@ -173,10 +173,11 @@ class _Turn:
 
     async def _by_ctl(self) -> None:
         step = self._step
-        if step.after and (found := await version_of(step.server)) != step.after:
+        found = await version_of(step.server) if step.after else step.after
+        if found not in (step.after, None):
+            now = f"it is {found}" if found else "it reports no version"
             raise CtlError(
-                f"{step.server[0]} is no longer {step.after}: it is {found or 'missing'}",
-                f"Install {step.after} again.",
+                f"{step.server[0]} is no longer {step.after}: {now}", f"Install {step.after} again."
             )
         cluster, node = self._local()
         files = DataFiles(cluster.node_directory(node), data_files(read_directives(cluster.conf_path(node))))
@@ -185,6 +186,8 @@ class _Turn:
         try:
             await self._start(step.server, step.after, files)
             await self._until_believed(hearing)
+            if found is None:  # --version was too slow, but the running node reports its version too
+                await self._refuse_other_version("after its restart")
         except BystanderError:
             files.forget()
             raise
@@ -264,10 +267,14 @@ class _Turn:
         await restarter.stop(member)
         await restarter.start(member)
         await self._until_believed(Hearing(step.node))
+        await self._refuse_other_version("after the command")
+
+    async def _refuse_other_version(self, when: str) -> None:
+        step = self._step
         now = (await self._site.look()).member(step.node)
         if step.after and now is not None and now.server != step.after:
             raise CtlError(
-                f"{self._name} runs {now.server} after the command, not {step.after}",
+                f"{self._name} runs {now.server} {when}, not {step.after}",
                 f"Install {step.after} there first.",
             )
 

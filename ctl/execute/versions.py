@@ -22,8 +22,10 @@ ANSWER_TIMEOUT_S = 20.0
 _VERSION = re.compile(rb"(\w+) server v=(\S+)")
 
 
-async def version_of(server: Sequence[str]) -> str:
-    """The name and version of the server that a command starts, such as `redis 8.8.0`; empty if unknown."""
+async def version_of(server: Sequence[str]) -> str | None:
+    """The name and version of the server that a command starts, such as `redis 8.8.0`. Empty if the command
+    cannot be run or prints no version; None if it takes too long, as on a busy machine.
+    """
     with trio.move_on_after(ANSWER_TIMEOUT_S):
         try:
             done = await trio.run_process(
@@ -33,7 +35,7 @@ async def version_of(server: Sequence[str]) -> str:
             return ""
         found = _VERSION.match(done.stdout)
         return f"{found[1].decode().lower()} {found[2].decode()}" if found else ""
-    return ""
+    return None
 
 
 def servers_of(snapshot: ClusterSnapshot) -> dict[Address, str]:

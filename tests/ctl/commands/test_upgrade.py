@@ -17,6 +17,7 @@ import pytest
 from redis.cluster import RedisCluster
 from redis.exceptions import RedisError
 
+from ctl.execute import versions
 from programs import program
 from waiting import PACE_S, wait_until
 
@@ -273,3 +274,20 @@ def test_a_command_that_does_not_restart_ends_it(
     assert ("no new process answers" if command == "true" else "failed with status 3") in said
     assert "0 of 3 nodes are upgraded" in said
     assert f"`ctl cluster rollback --addr 127.0.0.1:{port}`" in said
+
+
+def test_a_program_that_is_slow_to_print_its_version_is_not_missing(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = free_run(2)
+    ctl("create", "--nodes", "2", "--base-port", str(port))
+    server, mode, plan = tmp_path / "server", tmp_path / "mode", str(tmp_path / "plan.json")
+    server.write_text(f'#!/bin/sh\n[ "$1" != --version ] || . {mode}\nexec {sys.executable} -m node "$@"\n')
+    server.chmod(0o755)
+    mode.write_text("")
+    ctl("upgrade", str(port + 1), "--server", str(server), "--out", plan)
+    mode.write_text("exit 1")
+    assert "it reports no version" in ctl("apply", plan, "--yes", status=1)
+    mode.write_text("exec tail -f /dev/null")
+    monkeypatch.setattr(versions, "ANSWER_TIMEOUT_S", 0.01)
+    assert f"127.0.0.1:{port + 1}  shoal" in ctl("resume")
