@@ -18,7 +18,7 @@ from ctl.execute.backup_schedule import RestoreTest
 from ctl.execute.backup_series import is_here, read_all, read_record, write_record
 from ctl.execute.backup_store import Store
 from ctl.plan.backup import BackupError, Manifest
-from ctl.plan.backup_series import Taken, latest_good
+from ctl.plan.backup_series import PARTLY_REMOVED, Taken, latest_good
 from ctl.render import backup as show
 from ctl.render import machine
 from ctl.render.console import say, stdout
@@ -93,6 +93,8 @@ def check_folder(
     Backups in a store are checked only if there is a command to fetch them.
     """
     for taken in read_all(folder)[0]:
+        if taken.record.failure == PARTLY_REMOVED:
+            continue
         is_elsewhere = taken.record.stored and not is_here(folder, taken)
         if is_elsewhere and not store.fetch:
             say(f"ctl: {taken.name} is in the store and was not checked: --fetch-with gets it", err=True)

@@ -25,8 +25,17 @@ from ctl.execute.backup_store import Store
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.restore_trial import try_restore
-from ctl.plan.backup import BackupError, Manifest, Transfer
-from ctl.plan.backup_series import Added, Keep, Taken, name_at, next_number, outdated, series_of
+from ctl.plan.backup import MANIFEST, BackupError, Manifest, Transfer
+from ctl.plan.backup_series import (
+    PARTLY_REMOVED,
+    Added,
+    Keep,
+    Taken,
+    name_at,
+    next_number,
+    outdated,
+    series_of,
+)
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
 
@@ -159,13 +168,29 @@ async def _store(folder: Path, taken: Taken, store: Store, on_progress: OnProgre
 
 
 async def _remove_old(series: Sequence[Taken], schedule: Schedule, added: Added) -> None:
-    """Raises CtlError."""
-    going = outdated(series, schedule.keep)
+    """Raises CtlError.
+
+    Interrupted removals come last. A failure there probably means that the file is gone, but that is believed
+    only if the command has worked for some other file in this run.
+    """
+    going, store = outdated(series, schedule.keep), schedule.store
     added.kept = len(series) - len(going)
-    for each in going:
-        if each.record.stored and schedule.store.remove:
-            await schedule.store.take_away(each.name, each.manifest)
-        elif each.record.stored:
+    command_works = False
+    for each in sorted(going, key=lambda taken: taken.record.failure == PARTLY_REMOVED):
+        if each.record.stored and not store.remove:
             added.notes.append(f"The files of {each.name} stay in the store: there is no --remove-with.")
+        elif each.record.failure == PARTLY_REMOVED:
+            errors = await store.take_away_rest(each.name, each.manifest)
+            if not command_works and len(errors) > len(each.manifest.shards):  # the manifest too
+                raise errors[MANIFEST]
+            command_works = True
+            added.notes += [
+                f"{each.name}/{file} may still be in the store, unless it was removed before: {error.text}"
+                for file, error in errors.items()
+            ]
+        elif each.record.stored:
+            write_record(schedule.folder / each.name, replace(each.record, failure=PARTLY_REMOVED))
+            await store.take_away(each.name, each.manifest)
+            command_works = True
         remove(schedule.folder / each.name)
         added.removed.append(each.name)

@@ -45,6 +45,18 @@ class Store:
         for file in reversed(_files(manifest)):
             await self._run(self.remove, "remove", name, file, None)
 
+    async def take_away_rest(self, name: str, manifest: Manifest) -> dict[str, CtlError]:
+        """Continues an interrupted `take_away`. Returns the errors by file instead of raising them, since
+        many commands fail for a file that is already gone.
+        """
+        errors = {}
+        for file in reversed(_files(manifest)):
+            try:
+                await self._run(self.remove, "remove", name, file, None)
+            except CtlError as error:
+                errors[file] = error
+        return errors
+
     async def get(self, name: str, directory: Path) -> Manifest:
         """Fills the empty `directory` with the backup. Raises CtlError."""
         await self._run(self.fetch, "fetch", name, MANIFEST, directory / MANIFEST)

@@ -22,6 +22,8 @@ from datetime import UTC, datetime
 from ctl.plan.backup import Manifest
 
 RECORD = "record.json"
+PARTLY_REMOVED = "partly removed"
+"""The `failure` of a backup from the start of its removal from a store."""
 DAY_S = 86_400.0
 
 

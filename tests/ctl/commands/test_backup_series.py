@@ -308,3 +308,26 @@ def test_what_a_killed_ctl_has_started_ends_with_the_next_test(
     assert "tested" in source("backup", "--verify", str(folder), "--test-restore")
     assert not home.exists()
     assert not left.running
+
+
+@pytest.mark.parametrize("last", ["manifest.json", "shard-01.rdb", "shard-00.rdb"])
+def test_retention_continues_after_an_interrupted_removal(source: Any, tmp_path: Path, last: str) -> None:
+    """Like `rclone deletefile`, `rm` fails for a file that is already gone."""
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    options = (str(folder), "--keep-last", "1", "--store-with", PUT.format(store), "--remove-with")
+    remove = REMOVE.format(store)
+    source("backup", *options, remove)
+    source("backup", *options, f'{remove} && test "${{BACKUP_NAME#*/}}" != {last}', status=1)
+    assert "partly removed" in source("backup", str(folder), "--list", status=1)
+    assert f"{last} may still be in the store" in source("backup", *options, remove)
+    [kept] = backups(folder)
+    assert {file.parent.name for file in store.glob("*/*")} == {kept}
+
+
+def test_a_remove_command_that_never_works_keeps_every_backup_listed(source: Any, tmp_path: Path) -> None:
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    options = (str(folder), "--store-with", PUT.format(store), "--remove-with")
+    source("backup", *options, "false", "--keep-last", "1")
+    for keep in ("1", "1", "9"):
+        assert "the command to remove" in source("backup", *options, "false", "--keep-last", keep, status=1)
+    assert backups(folder) == backups(store)
