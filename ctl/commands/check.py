@@ -21,6 +21,7 @@ from ctl.commands.unfinished import tell_unfinished
 from ctl.execute.inspection import inspect
 from ctl.inspection import Inspection
 from ctl.plan.check import check
+from ctl.plan.findings.stopped import suggest_start
 
 
 @click.command("check", cls=Verb, example="ctl cluster check 10.0.0.1:6379")
@@ -43,7 +44,7 @@ def command(
     """
     where = target(addr, directory, user, password)
     looked = run(lambda: look_closely(where))
-    findings = check(looked)
+    findings = suggest_start(check(looked), looked.snapshot, where.startable)
     found = {finding.code for finding in findings}
     findings += [each for each in tell_unfinished(where.local, looked.snapshot) if each.code not in found]
     tell(looked.snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})

@@ -130,6 +130,11 @@ class Target:
     def fleet(self) -> Fleet:
         return Fleet(self.credentials)
 
+    @property
+    def startable(self) -> list[Address]:
+        """The nodes that `ctl cluster start` can start."""
+        return self.local.addresses if self.local else []
+
 
 def json_option(function: Decorated) -> Decorated:
     option = click.option("--json", "as_json", cls=Shared, is_flag=True, help="Print machine-readable JSON.")

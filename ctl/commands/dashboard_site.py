@@ -60,7 +60,13 @@ class Site:
         yield event("start", dashboard.start(self._interval_s, allowed, observer.events, observer.figures))
         while True:
             seen = dashboard.look(
-                look.before, look.now, look.happened, look.figures, look.under_way, look.trouble
+                look.before,
+                look.now,
+                look.happened,
+                look.figures,
+                look.under_way,
+                look.trouble,
+                observer.startable,
             )
             yield event("look", {**seen, "doing": self._doing()})
             if observer.closer is not None and observer.closer is not closer:

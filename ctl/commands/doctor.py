@@ -21,6 +21,7 @@ from ctl.commands.findings import fail_on_option, tell
 from ctl.execute.doctor import examine
 from ctl.plan.doctor import diagnose
 from ctl.plan.doctor_facts import Examination
+from ctl.plan.findings.stopped import suggest_start
 from ctl.render.words import plural
 
 
@@ -60,7 +61,7 @@ def command(
     count = examination.sampled_key_count
     tell(
         examination.snapshot,
-        diagnose(examination),
+        suggest_start(diagnose(examination), examination.snapshot, where.startable),
         fail_on=fail_on,
         as_json=as_json,
         facts={"sampled_keys": count},

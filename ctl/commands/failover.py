@@ -7,18 +7,27 @@ from pathlib import Path
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.common import Addresses, Verb, confirm, json_option, run, target, target_options, yes_option
+from ctl.commands.common import (
+    Addresses,
+    Verb,
+    confirm,
+    json_option,
+    look,
+    run,
+    target,
+    target_options,
+    yes_option,
+)
 from ctl.errors import UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather
-from ctl.plan.failover import Failover, Mode, plan_failover
+from ctl.plan.failover import Failover, Mode, already_promoted, plan_failover
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.render import machine
 from ctl.render.console import say
 from ctl.render.progress import progress
 from ctl.render.words import duration
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 
 
 @click.command("failover", cls=Verb, example="ctl cluster failover 7003")
@@ -49,19 +58,22 @@ def command(
 
     NODE is the replica to promote: an address, a port, an ID or an ID prefix. If NODE is a primary, its most
     up-to-date replica is promoted. Without options the primary agrees first, and no write is lost. --force
-    and --takeover may lose writes, and ask for a confirmation.
+    and --takeover may lose writes, and ask for a confirmation; they do nothing if NODE has already replaced
+    a primary that is still down.
     """
     if force and takeover:
         raise UsageError("--force and --takeover are mutually exclusive", "Give only one of them.")
     mode: Mode = "force" if force else "takeover" if takeover else "graceful"
     where = target(addr, directory, user, password)
 
-    async def plan() -> tuple[ClusterSnapshot, Failover]:
-        async with where.fleet() as fleet:
-            snapshot = await gather(fleet, where.seeds)
-            return snapshot, plan_failover(snapshot, node, mode)
-
-    snapshot, planned = run(plan)
+    snapshot = run(lambda: look(where))
+    if mode != "graceful" and (promoted := already_promoted(snapshot, node)):
+        if as_json:
+            say(machine.text(_document(mode, promoted, None, FailoverReport(0, 0, None))))
+        else:
+            say(f"nothing to do: {promoted.name} is already a primary")
+        return
+    planned = plan_failover(snapshot, node, mode)
     if mode != "graceful":
         question = f"Promote {planned.replica.name} in place of {planned.primary.name}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
@@ -81,21 +93,23 @@ async def _carry_out(
         )
 
 
+def _document(
+    mode: Mode, promoted: Member, former: Member | None, report: FailoverReport
+) -> dict[str, machine.Json]:
+    return {
+        "mode": mode,
+        "promoted": promoted.name,
+        "promoted_id": promoted.node_id,
+        "in_place_of": former.name if former else None,
+        "promoted_ms": report.promoted_ms,
+        "settled_ms": report.settled_ms,
+        "writes_refused_ms": report.writes_refused_ms,
+    }
+
+
 def _show(planned: Failover, report: FailoverReport, *, as_json: bool) -> None:
     if as_json:
-        say(
-            machine.text(
-                {
-                    "mode": planned.mode,
-                    "promoted": planned.replica.name,
-                    "promoted_id": planned.replica.node_id,
-                    "in_place_of": planned.primary.name,
-                    "promoted_ms": report.promoted_ms,
-                    "settled_ms": report.settled_ms,
-                    "writes_refused_ms": report.writes_refused_ms,
-                }
-            )
-        )
+        say(machine.text(_document(planned.mode, planned.replica, planned.primary, report)))
         return
     say(f"{planned.replica.name} is primary in place of {planned.primary.name}")
     if report.writes_refused_ms is not None:

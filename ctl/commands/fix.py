@@ -25,6 +25,7 @@ from ctl.execute.fix import carry_out, collisions_of, settled_inspection
 from ctl.inspection import Inspection
 from ctl.plan.change_file import to_json
 from ctl.plan.check import check
+from ctl.plan.findings.stopped import suggest_start
 from ctl.plan.fix import Diagnosis, Wishes, plan_fix
 from ctl.plan.repairs import Keep
 from ctl.plan.steps import OnEvent
@@ -113,7 +114,7 @@ def command(
     confirm(f"Do {plural(len(diagnosis.change.steps), 'step')}?", yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         looked, after = run(lambda: _repair(where, diagnosis, wishes, on_event, patience, timeout))
-    _report(diagnosis, looked, after, as_json=as_json)
+    _report(where, diagnosis, looked, after, as_json=as_json)
     if after.left or after.change.steps:
         ctx.exit(EXIT_FAILED)
 
@@ -149,8 +150,8 @@ def _write(out: Path, diagnosis: Diagnosis) -> None:
         raise CtlError(f"cannot write {out}: {error.strerror}", "Nothing was done.") from error
 
 
-def _report(done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool) -> None:
-    findings = check(looked)
+def _report(where: Target, done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool) -> None:
+    findings = suggest_start(check(looked), looked.snapshot, where.startable)
     if as_json:
         listed: list[machine.Json] = [machine.finding(finding) for finding in findings]
         left = document(after)["left"]

@@ -38,6 +38,7 @@ ASK_AGAIN_S = 6.0
 LOOK_EVERY_S = 0.02
 # A replica replies this if its primary has failed, but also if it briefly has no bus link to it.
 NO_LINK = "Master is down or failed"
+IS_PRIMARY = "You should send CLUSTER FAILOVER to a"
 UNDONE = "the other nodes have undone the takeover by"
 WHY_UNDONE = "redis-server counted the votes of its last election"
 
@@ -260,13 +261,17 @@ async def _introduce(
 
 
 async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:
-    """Sends CLUSTER FAILOVER. Retries while the replica refuses because its bus link is reconnecting."""
+    """Sends CLUSTER FAILOVER. Retries while the replica refuses because its bus link is reconnecting. A
+    refusal does not count if the replica has become a primary meanwhile.
+    """
     deadline = trio.current_time() + INTRODUCE_S
     while True:
         try:
             await _send(fleet, replica, *failover.command)
             return
         except CtlError as error:
+            if IS_PRIMARY in error.text:
+                return
             if NO_LINK not in error.text or trio.current_time() > deadline:
                 raise
         await trio.sleep(LOOK_EVERY_S)

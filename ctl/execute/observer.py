@@ -64,6 +64,7 @@ class Observer:
         self._sample = sample
         self._look_closer = look_closer
         self._local = local
+        self.startable = local.addresses if local else []
         self._logs = LogMarks(local) if local else None
         self._interval_s = interval_s
         self._progress = Progress()

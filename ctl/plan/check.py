@@ -19,7 +19,7 @@ from ctl.plan.findings import backups, copies, drift, logins, nodes, placement, 
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding, Severity, role
 from ctl.snapshot import ClusterSnapshot
 
-__all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "role", "worst"]
+__all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "lasting", "role", "worst"]
 
 Condition: TypeAlias = Literal["ok", "warning", "error", "fail"]
 PASSING = ("disputed-slots", "foreign-keys", "map-disagreement", "open-slots", "slot-migration")
@@ -76,12 +76,17 @@ def condition(snapshot: ClusterSnapshot, known: Sequence[Finding] = ()) -> Condi
     """
     if not all(view.state_ok for view in snapshot.views):
         return "fail"
+    return worst(lasting(snapshot, known))
+
+
+def lasting(snapshot: ClusterSnapshot, known: Sequence[Finding]) -> list[Finding]:
+    """The snapshot's findings and the `known` ones, except those that a slot move causes while it runs."""
     passing: tuple[str, ...] = ()
     if any(finding.code == "change-under-way" for finding in known):
         passing = PASSING
     elif any(member.line.migrating or member.line.importing for member in snapshot.members):
         passing = ("disputed-slots", "map-disagreement")
-    return worst(finding for finding in (*check(snapshot), *known) if finding.code not in passing)
+    return [finding for finding in (*check(snapshot), *known) if finding.code not in passing]
 
 
 def worst(findings: Iterable[Finding]) -> Condition:

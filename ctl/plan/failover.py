@@ -32,6 +32,21 @@ class Failover:
         return ("CLUSTER", "FAILOVER", *([] if self.mode == "graceful" else [self.mode.upper()]))
 
 
+def already_promoted(snapshot: ClusterSnapshot, name: str) -> Member | None:
+    """The node `name` if it has taken over from a primary that is still down. Raises PlanError for an unknown
+    name.
+
+    An election may finish just before the operator's --force or --takeover. Naming a primary normally asks
+    for the promotion of its replica, which would fail here, or depose the node that was meant.
+    """
+    member = find_one(snapshot, name)
+    if member.view is None or not member.is_primary or not member.line.slots:
+        return None
+    was_replica = member.view.info.get("second_repl_offset", "-1") != "-1"
+    replaced = any(not (each.reachable or each.line.slots - member.line.slots) for each in snapshot.primaries)
+    return member if was_replica and replaced else None
+
+
 def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     """`name` is the replica to promote, or a primary whose most advanced replica is promoted.
 

@@ -169,9 +169,12 @@ def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
         for old, had in earlier.items():
             if old != new and (moved := gained & had):
                 gained = gained - moved
-                ends = f"from {now.name(old)} to {now.name(new)}"
-                text = f"{count(len(moved), 'slot')} moved {ends}: {shortened(moved, 3)}"
-                yield Happening("slots", text, (old, new))
+                many = count(len(moved), "slot")
+                if any(replica.node_id == new for replica in before.snapshot.replicas_of(old)):
+                    text = f"{now.name(new)} took over from its primary {now.name(old)} and serves its {many}"
+                else:
+                    text = f"{many} moved from {now.name(old)} to {now.name(new)}"
+                yield Happening("slots", f"{text}: {shortened(moved, 3)}", (old, new))
         if gained:
             text = f"{now.name(new)} has taken {count(len(gained), 'slot')}: {shortened(gained, 3)}"
             yield Happening("slots", text, (new,))

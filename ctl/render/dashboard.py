@@ -6,13 +6,14 @@ each inspection, and `failovers` when a new fail-over is known. Wall-clock times
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from ctl.plan.check import PASSING, check, worst
+from ctl.plan.check import PASSING, check, lasting
 from ctl.plan.doctor import diagnose
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.figures import Figures
-from ctl.plan.findings.finding import SEVERITIES
+from ctl.plan.findings.finding import Finding
+from ctl.plan.findings.stopped import suggest_start
 from ctl.plan.hot_spots import BusySlot, CostlyKey, NotedKey, big_keys, hot_keys
 from ctl.plan.takeover import Takeover
 from ctl.plan.under_way import UnderWay
@@ -20,6 +21,7 @@ from ctl.plan.watch import Happening, Sample
 from ctl.render import machine
 from ctl.render.machine import Json
 from ctl.render.watch import document
+from ctl.snapshot import Address
 from ctl.text import json_text
 
 CHARTED = ("ops_per_s", "p50_us", "p99_us", "memory_bytes", "hit_percent", "evicted_per_s")
@@ -63,10 +65,19 @@ def look(
     figures: Mapping[str, Figures],
     under_way: Sequence[UnderWay],
     trouble: str,
+    startable: Collection[Address],
 ) -> dict[str, Json]:
-    """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals."""
+    """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals, and
+    `startable` are the nodes of a local cluster.
+    """
+    if now.silent:
+        action = "ctl cluster start" if startable else ""
+        findings = [Finding("error", "unreachable", f"no node answers: {now.silent}", "", action=action)]
+    else:
+        findings = suggest_start(lasting(now.snapshot, now.known), now.snapshot, startable)
     return {
         **document(before, now, happened),
+        "findings": [machine.finding(each) for each in findings],
         "at_s": now.at_s,
         "happened": [_happening(now.at_s, each) for each in happened],
         "figures": {
@@ -85,22 +96,23 @@ def closer(
     *,
     moving: bool,
 ) -> dict[str, Json]:
-    """The findings of `check` and `doctor`, and where load and memory are. While slots are `moving`, the
-    transient findings that this causes are left out. Warnings that only `doctor` gives are `advice`: the
-    cluster is healthy, but could be configured better.
+    """The findings that only `check` and `doctor` can make, and where load and memory are. Those that a
+    snapshot shows are left to `look`, so they are never out of date.
+
+    While slots are `moving`, the transient findings that this causes are left out. Warnings that only
+    `doctor` gives are `advice`: the cluster is healthy, but could be configured better.
     """
     found = {(each.code, each.text): each for each in check(examination.inspection)}
     checked = frozenset(found)
     found |= {(each.code, each.text): each for each in diagnose(examination)}
+    polled = {(each.code, each.nodes) for each in check(examination.snapshot)}
     listed = [
         (finding, finding.severity == "warning" and name not in checked)
         for name, finding in found.items()
-        if not (moving and finding.code in PASSING)
+        if (finding.code, finding.nodes) not in polled and not (moving and finding.code in PASSING)
     ]
-    listed.sort(key=lambda each: SEVERITIES.index(each[0].severity))
     inspection, primaries = examination.inspection, examination.snapshot.primaries
     return {
-        "condition": worst(finding for finding, is_advice in listed if not is_advice),
         "findings": [{**machine.finding(finding), "advice": is_advice} for finding, is_advice in listed],
         "zones": {member.node_id: inspection.zone_of(member) for member in examination.snapshot.members},
         "sampled_keys": examination.sampled_key_count,

@@ -6,19 +6,21 @@ from collections.abc import Iterator
 
 from ctl.inspection import Inspection
 from ctl.plan.engines import MISREAD, clash
-from ctl.plan.findings.finding import FIX, Finding, count, names, role
+from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 
 
 def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
+    """A node that is down is an error only while it has slots: otherwise all data is still served."""
     snapshot = inspection.snapshot
     for member in snapshot.members:
+        severity: Severity = "error" if member.line.slots else "warning"
         if member.failed_by:
             explanation, action = _if_failed(snapshot, member)
             accusers = count(len(member.failed_by), "node")
             yield Finding(
-                "error",
+                severity,
                 "failed",
                 f"{member.name} ({role(member)}) is considered failed by {accusers}"
                 + (f": {member.reason}" if member.reason else ""),
@@ -38,7 +40,7 @@ def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
             )
         elif not member.reachable:
             yield Finding(
-                "error",
+                severity,
                 "unreachable",
                 f"{member.name} ({role(member)}) does not answer: {member.reason}",
                 "The other nodes do not consider it failed. ctl may have no route to it.",
@@ -61,7 +63,7 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member) -> tuple[str, str]:
     """The explanation and the action for a failed member."""
     forget = f"{FIX} --forget {member.name}"
     if not member.line.slots:
-        return "It serves no slots.", f"Restart it, or remove it for good: {forget}"
+        return "It serves no slots.", f"Restart it. Only if it will never return: {forget}"
     able = [replica for replica in snapshot.replicas_of(member.node_id) if replica.healthy]
     if able and all(stream_error(replica) for replica in able):
         return (

@@ -14,8 +14,10 @@ export class Findings {
     this.notesItem = make("li", {}, make("details", {}, this.notesTitle, this.notes));
   }
 
-  // A finding about the same nodes as before stays open while its figures change.
-  show(findings) {
+  // A finding about the same nodes as before stays open while its figures change. Returns the worst condition.
+  show(unsorted) {
+    const rank = (each) => Object.keys(MARKS).indexOf(each.severity);
+    const findings = [...unsorted].sort((a, b) => rank(a) - rank(b));
     const before = this.items;
     this.items = new Map();
     const gravest = findings.find((each) => each.severity !== "info" && !each.advice);
@@ -35,6 +37,7 @@ export class Findings {
     set(this.notesTitle, { textContent: plural(notes.length, "note") });
     const tone = findings.some(({ severity }) => severity === "error") ? "bad" : problems.length ? "warn" : "good";
     set(this.summary, { textContent: problems.length ? plural(problems.length, "problem") : "no problems", className: `pill ${tone}` });
+    return gravest?.severity ?? "ok";
   }
 }
 

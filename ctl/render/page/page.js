@@ -13,8 +13,8 @@ import { SlotBand } from "./slots.js";
 import { bytes, clock, count, plural, span } from "./words.js";
 
 const EVENTS_SHOWN = 100;
-const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad" }; // most severe last
-const seen = { look: "ok", closer: "ok", silent: false };
+const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad" };
+const seen = { look: null, inspected: [] };
 const band = new SlotBand(byId("slots"), byId("slots-note"));
 const charts = new Charts(byId("charts"));
 const table = new NodeTable(byId("nodes"), byId("filter"), (id) => charts.choose(id));
@@ -41,11 +41,11 @@ function showTotals(look) {
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);
 }
 
-// Shows the worse of two conditions: that of the latest poll, and that of the latest detailed check.
+// The state follows the list of findings: those of the latest poll, and those of the latest inspection.
 function showState() {
-  const words = Object.keys(CONDITIONS);
-  const gravest = words[Math.max(words.indexOf(seen.look), words.indexOf(seen.closer))];
-  const [word, tone] = seen.silent ? ["no node answers", "bad"] : [gravest, CONDITIONS[gravest]];
+  const worst = findings.show([...seen.look.findings, ...seen.inspected]);
+  const condition = seen.look.condition === "fail" ? "fail" : worst;
+  const [word, tone] = seen.look.unreachable ? ["no node answers", "bad"] : [condition, CONDITIONS[condition]];
   set(byId("state"), { textContent: word, className: `pill ${tone}` });
   set(document, { title: `${word} · Shoal` });
 }
@@ -83,7 +83,7 @@ on("start", (start) => {
 });
 on("look", (look) => {
   learn(look.nodes);
-  Object.assign(seen, { look: look.condition, silent: Boolean(look.unreachable) });
+  seen.look = look;
   showState();
   showTotals(look);
   band.show(look);
@@ -95,10 +95,9 @@ on("look", (look) => {
   addEvents(look.happened);
 });
 on("closer", (closer) => {
-  seen.closer = closer.condition;
+  seen.inspected = closer.findings;
   showState();
   table.zones = closer.zones;
-  findings.show(closer.findings);
   showHotSpots(byId("hot"), closer);
 });
 on("failovers", (failovers) => showFailovers(byId("failovers"), failovers));

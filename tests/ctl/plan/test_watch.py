@@ -38,7 +38,10 @@ def test_a_node_that_dies_and_is_replaced(clusters: Any) -> None:
         ("role", "10.0.0.4:7003 is a primary now"),
         ("epoch", "10.0.0.4:7003 has a new config epoch: 1 → 10"),
         ("failed", "10.0.0.1:7000 is FAIL according to 5 nodes"),
-        ("slots", "5,461 slots moved from 10.0.0.1:7000 to 10.0.0.4:7003: 0-5460"),
+        (
+            "slots",
+            "10.0.0.4:7003 took over from its primary 10.0.0.1:7000 and serves its 5,461 slots: 0-5460",
+        ),
     ]
 
 

@@ -63,7 +63,7 @@ def test_failed_nodes_are_counted_apart_from_roles(clusters: Any) -> None:
     specs[3].slots, specs[3].primary = "0-5460", None
     edit = {(viewer, "a"): {"flags": {"fail"}} for viewer in "bcxyz"}
     text = shown(clusters.build(*specs, edit=edit), 140)
-    assert text[0] == "cluster error · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 9"
+    assert text[0] == "cluster warning · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 9"
     assert any("failed: connection refused" in line for line in text)
 
 

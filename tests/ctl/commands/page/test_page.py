@@ -17,6 +17,14 @@ COLOURS = """(() => {
 })()"""
 
 STATE = "(({ innerText, classList }) => `${innerText} ${classList[1]}`)(document.getElementById('state'))"
+FINDINGS = "document.querySelector('#findings').textContent"
+NOTE_CONTRADICTIONS = """
+window.contradictions = [];
+const [state, problems] = ["state", "problems"].map((id) => document.getElementById(id));
+new MutationObserver(() => {
+  if (state.className !== problems.className) contradictions.push([state.textContent, problems.textContent]);
+}).observe(document.body, { subtree: true, attributeFilter: ["class"] });
+"""
 
 
 def test_it_shows_nodes_and_slots_and_a_fail_over(
@@ -34,15 +42,18 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     assert browser.run(f"return {told}") == ["7.0 µs", "10 ms", "100 ms", "2.5 s"]
     for port in (victim.port, successor.port):  # a row out of sight has no innerText
         assert str(port) in browser.run("return document.querySelector('#nodes').textContent")
+    browser.run(NOTE_CONTRADICTIONS)
     send_signal(victim.process, signal.SIGKILL)
     browser.until(
         "document.querySelector('#events').innerText.includes(arguments[0])",
         f":{successor.port} is a primary",
     )
-    browser.until(f"{STATE} === 'error bad'")  # a replica serves the slots, but a node is dead
-    assert ctl("status").startswith("cluster error · ")
-    assert "watching     cluster error · " in ctl("watch", "--count", "1")
-    browser.until("document.querySelector('#problems').className === 'pill bad'")
+    browser.until(f"{STATE} === 'warning warn'")  # a replica serves the slots, but a node is dead
+    assert browser.run("return document.querySelector('#problems').className") != "pill good"
+    browser.until(f"{FINDINGS}.includes(arguments[0])", f"ctl cluster start {victim.port}")
+    assert "--forget" not in browser.run(f"return {FINDINGS}")
+    assert "took over from its primary" in browser.text("#events")
+    assert "slots moved" not in browser.text("#events")
     assert browser.run(f"return {COLOURS}") == colours, "a shard keeps its colour"
     browser.until(
         "document.querySelector('#failovers').innerText.includes(arguments[0])",
@@ -55,6 +66,9 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     assert "after the request" not in browser.run("return document.querySelector('#failovers').textContent")
     ctl("failover", str(victim.port), "--yes")
     browser.until("document.querySelector('#failovers li').textContent.includes('after the request')")
+    ctl("stop")
+    browser.until(f"{STATE} === 'no node answers bad'")
+    assert browser.run("return window.contradictions") == []
 
 
 def test_what_to_type_for_a_dead_node_is_in_sight(
