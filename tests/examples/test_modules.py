@@ -15,6 +15,7 @@ from waiting import wait_until
 ROOT = Path(__file__).parents[2]
 CAS = str(ROOT / "examples" / "modules" / "cas.py")
 PAGE = (ROOT / "docs" / "modules.md").read_text()
+STOCK, TAGS = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 DEADLINE_S = 60.0
 Start = Callable[..., redis.Redis]
 
@@ -56,6 +57,14 @@ def _answers(client: redis.Redis) -> bool:
 def test_a_configuration_may_name_the_place_where_it_was(start: Start) -> None:
     client = start("--loadmodule", str(ROOT / "deploy" / "modules" / "cas.py"))
     assert client.execute_command("CAS.SET", "job", "waiting", "running") == 0
+
+
+def test_the_example_that_changes_a_set_directly(start: Start, tmp_path: Path) -> None:
+    path = tmp_path / "tags.py"
+    path.write_text(TAGS)
+    client = start("--loadmodule", str(path))
+    assert [client.execute_command("TAG.ADD", "tags", tag) for tag in "aba"] == [1, 2, 2]
+    assert client.smembers("tags") == {b"a", b"b"}
 
 
 def test_compare_and_set(start: Start) -> None:
@@ -109,9 +118,8 @@ def test_settings_that_make_no_sense_end_the_start(
 
 
 def test_the_example_of_the_page_works(start: Start, tmp_path: Path) -> None:
-    (text,) = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
     file = tmp_path / "example.py"
-    file.write_text(text)
+    file.write_text(STOCK)
     client = start("--enable-module-command", "local", "--save", "")
     assert client.execute_command("MODULE", "LOAD", str(file)) == b"OK"
     client.set("pens", 5)
