@@ -67,7 +67,7 @@ INSTALL = $(if $(filter-out $(COMPILED),$?),$(INSTALL_ALL),$(COMPILE))
 # Beside the compilation, which begins on one core.
 editable:
 	@echo "Installing Shoal and the packages that it needs into $(VENV) ..."
-	@SHOAL_COMPILED_APART=yes $(PIP_INSTALL) --no-build-isolation --editable '.$(EXTRA)'
+	@SHOAL_COMPILED_APART=yes $(PIP_INSTALL) --no-build-isolation --use-pep517 --editable '.$(EXTRA)'
 	@$(BYTECODE)
 
 data-plane:

@@ -2,7 +2,7 @@
 
 A key's slot is CRC16 (XMODEM) of the key modulo 16384, or of its hash tag: the bytes between the first `{`
 and the first `}` after it, if there are any. Keys that share a tag share a slot, and so may be used
-together in one command. `binascii.crc_hqx` of the standard library is that CRC.
+together in one command.
 
 Source: the Redis cluster specification, "Key distribution model" and "Hash tags".
 """
@@ -10,12 +10,22 @@ Source: the Redis cluster specification, "Key distribution model" and "Hash tags
 from __future__ import annotations
 
 from binascii import crc_hqx
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
+
+import crcmod
+from crcmod.crcmod import _usingExtension
 
 SLOT_COUNT = 16384
 TAG_START = ord("{")
 """An integer, because `in` finds it in bytes seven times as fast as a one-byte string."""
+
+crc16: Callable[[bytes, int], int] = (
+    crcmod.mkCrcFun(0x11021, initCrc=0, rev=False) if _usingExtension else crc_hqx
+)
+"""CRC16 (XMODEM) of data, from a start value. Installed without a compiler, crcmod loops over the bytes in
+Python, and a long key would block a node; the standard library has the same CRC.
+"""
 
 
 def key_slot(key: bytes) -> int:
@@ -25,7 +35,7 @@ def key_slot(key: bytes) -> int:
         end = key.find(b"}", start)
         if end > start:
             key = key[start:end]
-    return crc_hqx(key, 0) & 16383
+    return crc16(key, 0) & 16383
 
 
 @lru_cache(maxsize=64)  # clients ask for the slot map again and again

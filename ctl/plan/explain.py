@@ -6,7 +6,6 @@ owner and why it is the owner, where the slot is moving, and the node that has t
 
 from __future__ import annotations
 
-from binascii import crc_hqx
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
@@ -17,7 +16,7 @@ from ctl.plan.findings.finding import count, names
 from ctl.plan.watch import lag_bytes
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import name_of
-from gossip.slots import SLOT_COUNT, SlotSet, key_slot
+from gossip.slots import SLOT_COUNT, SlotSet, crc16, key_slot
 
 Tone = Literal["plain", "good", "bad"]
 SubjectKind = Literal["key", "slot", "node"]
@@ -148,7 +147,7 @@ def _hashing(key: bytes) -> list[Statement]:
         evidence = "there is nothing between them" if end == start + 1 else "no } follows the first {"
     else:
         text, evidence = f"The key {shown(key)} has no hash tag, so all of it is hashed.", "it has no {"
-    crc = crc_hqx(hashed, 0)
+    crc = crc16(hashed, 0)
     return [
         Statement(text, (evidence,)),
         Statement(

@@ -94,7 +94,7 @@ cdef const char* tag_of(int slot) noexcept nogil:
 
 
 def key_slot(bytes key not None):
-    """For tests."""
+    """As `gossip.slots.key_slot`."""
     return slot_of(key, len(key))
 
 

@@ -13,17 +13,17 @@ such key. That time is never after its first field is due, but may be earlier if
 from __future__ import annotations
 
 import random
-from binascii import crc_hqx
 from collections.abc import Iterable, Iterator
-from itertools import chain, islice, repeat
+from itertools import chain, islice
 from typing import Any
 
-from gossip.slots import SLOT_COUNT, TAG_START, SlotSet, key_slot
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.compiled.deadlines import Deadlines
 from node.compiled.key_deadlines import KeyDeadlines
 from node.compiled.slots import Slots
 from node.compiled.table import Table
 from node.compiled.use_clock import UseClock
+from node.engine.crc16 import key_slot
 from node.engine.disposal import EXPIRED
 from node.engine.hashes.object import Hash, take_due
 from node.engine.keyspace import Keyspace
@@ -168,8 +168,7 @@ class Database(Keyspace):
         slots, deadlines = self.slots, self.deadlines
         longest = self.longest
         there = 0
-        for key, value, crc in zip(keys, values, map(crc_hqx, keys, repeat(0)), strict=False):
-            slot = crc & 16383 if TAG_START not in key else key_slot(key)
+        for key, value, slot in zip(keys, values, map(key_slot, keys), strict=False):
             partition = slots[slot]
             if partition is None:
                 partition = slots[slot] = Table()

@@ -12,12 +12,12 @@ NODE = "import node.app.start; from node.commands import load_all; load_all()"
 CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
-    asyncio click ctl difflib email http json multiprocessing prometheus_client rich unittest
+    asyncio click ctl difflib email http json msgpack multiprocessing prometheus_client rich unittest
     gossip.sentinel gossip.testing node.persistence.aof.check node.rdb.check
     node.sentinel node.slot_migration.service
 """
-HELP_WITHOUT = "asyncio gossip hiredis node rich trio"
-STATUS_WITHOUT = "asyncio node.app node.compiled node.rdb node.values"
+HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
+STATUS_WITHOUT = "asyncio msgpack node.app node.compiled node.rdb node.values"
 
 
 def imported(code: str) -> set[str]:

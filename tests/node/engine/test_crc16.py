@@ -4,8 +4,19 @@ from __future__ import annotations
 
 import random
 
+from crcmod.predefined import mkPredefinedCrcFun
+
 from gossip.slots import key_slot
 from node.engine import crc16
+
+
+def test_every_entry_of_the_tables_agrees_with_crcmod() -> None:
+    """Each byte at each position of a key."""
+    xmodem = mkPredefinedCrcFun("xmodem")
+    for position in range(17):
+        for byte in range(256):
+            key = bytes(position) + bytes([byte]) + bytes(16 - position)
+            assert crc16.key_slot(key) == key_slot(key) == xmodem(key) % 16384
 
 
 def test_slots_are_those_of_the_cluster() -> None:

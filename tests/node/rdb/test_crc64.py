@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import random
 
+import crcmod
+
 from node.rdb.crc64 import crc64
 
-
-def bit_by_bit(data: bytes, crc: int) -> int:
-    """The definition."""
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x95AC9329AC4BC9B5 if crc & 1 else 0)
-    return crc
+reference = crcmod.mkCrcFun(0x1AD93D23594C935A9, initCrc=0, rev=True)
 
 
 def test_check_value() -> None:
@@ -30,4 +25,11 @@ def test_data_of_any_size() -> None:
     rng = random.Random(1)
     for size in (*range(400), 4096, 10_001):
         data, before = rng.randbytes(size), rng.getrandbits(64)
-        assert crc64(data, before) == bit_by_bit(data, before)
+        assert crc64(data, before) == reference(data, before)
+
+
+def test_every_entry_of_the_eight_tables() -> None:
+    for position in range(8):
+        for byte in range(256):
+            data = (byte << 8 * position).to_bytes(8, "little")
+            assert crc64(data) == reference(data)
