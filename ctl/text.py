@@ -22,7 +22,8 @@ _OBEYED = re.compile(
     "\ud800-\udfff\U000e0000-\U000e007f]"  # surrogates, tags
 )
 
-_URL = re.compile(r"\b(?:redis|valkey)s?:/+(?:.*@)?\S*|(?<=:/)/?[^\s/]*:\S*@", re.IGNORECASE)
+_SERVER_URL = re.compile(r"\b(?:redis|valkey)s?:/+(?:.*@)?\S*(?<![)'])", re.IGNORECASE)
+_LOGIN = re.compile(r"(?<=\w:/)(/?)[^\s/]*:\S*@")
 
 _OF_MANY = {"has": "have", "is": "are", "was": "were", "does": "do"}
 
@@ -39,7 +40,7 @@ def one_line(text: str) -> str:
 
 def without_urls(message: str) -> str:
     """Hides URLs of servers, and the logins in other URLs, in a message that repeats a user's argument."""
-    return _URL.sub("<URL>", message)
+    return _LOGIN.sub(r"\1", _SERVER_URL.sub("<URL>", message))
 
 
 def count(number: int, noun: str, verb: str = "") -> str:

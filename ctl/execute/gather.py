@@ -183,7 +183,7 @@ def hint_for(reason: str, program: str = "ctl cluster") -> str:
     if STRANGER in reason or NO_COMMAND in reason:
         return "Is it a sentinel? Then use `ctl sentinel`."
     if NO_PASSWORD in reason:
-        return "It has no password: leave --password out, and unset SHOAL_PASSWORD."
+        return "It has no password: leave --password out, unset SHOAL_PASSWORD, and put none in a URL."
     if reason == "connection refused":
         return f"Is it running? `{program} start` starts the nodes of a local cluster."
     if reason.startswith("TLS handshake failed"):

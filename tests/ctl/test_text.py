@@ -9,7 +9,7 @@ import unicodedata
 
 import pytest
 
-from ctl.text import json_text, listed, name_of, one_line, quoted, shown, slots_named
+from ctl.text import json_text, listed, name_of, one_line, quoted, shown, slots_named, without_urls
 from gossip.slots import SlotSet
 from programs import program
 
@@ -78,3 +78,16 @@ def test_json_means_the_same(obeyed: list[str]) -> None:
 )
 def test_slots_agree_with_their_verb(slots: list[int], verb: str, text: str) -> None:
     assert slots_named(SlotSet(slots), verb) == text
+
+
+@pytest.mark.parametrize(
+    ("message", "hidden"),
+    [
+        ("extra argument (redis://:a b@db:1)", "extra argument (<URL>)"),
+        ("no cluster in valkeys:/:secret@db", "no cluster in <URL>"),
+        ("cannot reach https://ops:secret@store/x", "cannot reach https://store/x"),
+        ("cannot reach https://store:9000/x as ops@here", "cannot reach https://store:9000/x as ops@here"),
+    ],
+)
+def test_logins_in_urls_are_hidden(message: str, hidden: str) -> None:
+    assert without_urls(message) == hidden

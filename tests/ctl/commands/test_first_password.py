@@ -79,6 +79,29 @@ def test_check_finds_a_login_that_would_be_refused(
     assert "stale" not in str(finding)
 
 
+@pytest.mark.parametrize(
+    ("settings", "reason"),
+    [
+        (("masterauth", "left-over"), "masterauth is set, but no password is required"),
+        (("masterauth", "any", "masteruser", "gone"), "the user gone is missing or disabled"),
+    ],
+)
+def test_check_finds_a_login_that_the_nodes_do_not_expect(
+    ctl: Any, free_run: Callable[[int], int], settings: tuple[str, ...], reason: str
+) -> None:
+    port = pair(ctl, free_run)
+    ctl("call", "CONFIG", "SET", *settings)
+    [finding] = refused_logins(ctl)
+    assert finding["text"].endswith(reason)
+    ctl("call", "--node", str(port), "CLIENT", "KILL", "TYPE", "replica")
+    wait_until(lambda: "Unable to AUTH" in ctl("logs", str(port + 1)), "the replica is refused")
+
+
+def test_a_password_is_refused_while_masteruser_differs(ctl: Any, free_run: Callable[[int], int]) -> None:
+    ctl("call", "--node", str(pair(ctl, free_run)), "CONFIG", "SET", "masteruser", "replication")
+    assert "masteruser differs" in ctl("set-config", "requirepass", "first", "--yes", status=1)
+
+
 def test_check_finds_it_among_servers_that_sentinels_watch(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:

@@ -47,6 +47,8 @@ def _with_mistakes(ctl: Any, files: Any, elsewhere: tuple[str, str], certificate
     """One line that says what is wrong, one what to do."""
     assert "Then give --tls" in ctl("status", *elsewhere, status=3)
     assert "self-signed" in ctl("status", *elsewhere, "--tls", status=3)
+    assert "2 primaries" in ctl("status", f"rediss://{elsewhere[1]}", *files("client")[1:])
+    assert "PONG" in ctl("call", "--node", f"valkeys://{elsewhere[1]}", "PING")
     ca = str(certificates / "ca.crt")
     refused = ctl("status", *elsewhere, "--tls", "--cacert", ca, status=3)
     assert "certificate required" in refused

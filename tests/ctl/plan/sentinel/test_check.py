@@ -87,6 +87,11 @@ def test_a_primary_that_a_quorum_misses_is_failed(watched: Any) -> None:
     ("action", "said"),
     [
         ("ctl cluster set-config appendonly yes", "CONFIG SET appendonly yes, on each server"),
+        (
+            "ctl cluster set-config --stdin requirepass",
+            "CONFIG SET masterauth PASSWORD requirepass PASSWORD, on each server; then "
+            "SENTINEL SET NAME auth-pass PASSWORD, on each sentinel",
+        ),
         ("ctl cluster call --node 10.0.0.1:6379 SLOWLOG GET 10", "redis-cli SLOWLOG GET 10"),
         ("Look for a full disk: ctl cluster logs", "Look for a full disk: ctl sentinel logs"),
     ],
