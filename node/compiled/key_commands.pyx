@@ -129,10 +129,10 @@ cdef class KeyCommands:
     cdef void _put_elements(self, size_t count) noexcept:
         """Writes one command with the next `count` elements."""
         cdef char[DOUBLE_BYTES_MAX] score
-        cdef hashes.Field field
-        cdef sets.Member member
-        cdef zsets.Member scored
-        cdef Item item
+        cdef hashes.Field field = hashes.Field(NULL, 0, NULL, 0, 0)
+        cdef sets.Member member = sets.Member(NULL, 0, 0, 0)
+        cdef zsets.Member scored = zsets.Member(NULL, 0, 0)
+        cdef Item item = Item(NULL, 0)
         cdef size_t _
         self._left -= count
         if hashes.is_hash(self._record):

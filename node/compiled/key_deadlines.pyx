@@ -248,7 +248,7 @@ cdef class KeyDeadlines:
         for slot, _ in self._slots.filled():
             heap = self._heap_of(slot)
             entries = [] if heap == NULL else [heap.entries[at] for at in range(heap.size)]
-            assert all([entries[(at - 1) // 2] <= entries[at] for at in range(1, len(entries))])
+            assert all([entries[(at - 1) // 2] <= entries[at] for at in range(1, <size_t> len(entries))])
             filed = frozenset(entries)
             index = at = keys = 0
             while (record := following(self._table_of(slot), &index, &at)) != NULL:

@@ -127,7 +127,7 @@ cdef class Pool:
         cdef Table table
         cdef Bucket* bucket
         cdef char* record
-        for _ in range(TRIES * count):
+        for _ in range(<size_t> (TRIES * count)):
             drawn = self._random() * SLOTS
             slot = <Py_ssize_t> drawn
             there = table_at(slots, <int> slot)

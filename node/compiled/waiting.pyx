@@ -145,13 +145,13 @@ cdef class Queues:
         return waiter
 
     cdef int _begin(self, Waiter waiter) except -1:
-        cdef Queue first, queue, last
+        cdef Queue queue, last
         cdef Place place
         waiter.queues, waiter.places = self, []
         if not self.waited:
             self._watchers.append(self._watcher)
         for name in waiter.keys:
-            first = queue = self.waited.get(name)
+            queue = self.waited.get(name)
             last = None
             while queue is not None and queue.takes != waiter.takes:
                 last, queue = queue, queue.other

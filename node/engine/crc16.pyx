@@ -86,7 +86,7 @@ cdef void _find_tags(char* name, size_t size, size_t at) noexcept nogil:
 cdef const char* tag_of(int slot) noexcept nogil:
     """The shortest key of a slot. Ties go by digits, then lower case, then upper case, as in Valkey."""
     cdef char[TAG_BYTES_MAX] name
-    cdef size_t size
+    cdef int size
     if not _tags[slot][0]:
         for size in range(1, TAG_BYTES_MAX + 1):
             _find_tags(name, size, 0)

@@ -172,7 +172,7 @@ cdef bint _may_reach(Request request, Options* options, int word) noexcept nogil
 cdef bint _is_of_one_slot(const char* text, size_t size) noexcept nogil:
     """Whether the pattern has no wildcard before the end of its hash tag (without a tag: none at all)."""
     cdef const char* opening = <const char*> memchr(text, c"{", size)
-    cdef const char* closing = NULL if opening == NULL else <const char*> memchr(opening, c"}", text + size - opening)
+    cdef const char* closing = NULL if opening == NULL else <char*> memchr(opening, c"}", text + size - opening)
     cdef size_t at
     if closing != NULL and closing != opening + 1:
         size = closing - text
@@ -253,7 +253,7 @@ cdef void _gather(const char* record, size_t start, size_t stop, Elements* eleme
     cdef ScoredCursor scored
     cdef ScoredMember scored_member
     cdef char* digits
-    elements.all = <Element*> allocate(max(stop - start, 1) * sizeof(Element))
+    elements.all = <Element*> allocate(max(stop - start, <size_t> 1) * sizeof(Element))
     if is_list(record):
         open_items(&items, record, start, stop - start)
         while next_item(&items, &item):

@@ -56,7 +56,7 @@ cdef inline void _release(Heap* heap, void* block, size_t size) noexcept nogil:
 
 cdef inline void free_spare(Heap* heap) noexcept nogil:
     cdef void* block
-    cdef size_t size
+    cdef int size
     for size in range(SMALL_BYTES + 1):
         while heap.spare[size] != NULL:
             block = heap.spare[size]

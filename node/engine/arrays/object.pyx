@@ -3,6 +3,7 @@
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
+from libc.string cimport memset
 
 from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, Words, read_cell
 from node.engine.arrays.value cimport (
@@ -37,6 +38,7 @@ cdef class Array(Held):
     cdef Key _key(self, uint64_t* entry):
         """Wraps the array in a `Key`, as handlers use it. `entry` serves as its table entry."""
         cdef Key key
+        memset(&key, 0, sizeof(Key))
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key

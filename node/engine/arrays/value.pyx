@@ -149,7 +149,7 @@ cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil:
     cdef Draft draft
     if not big.count:
         return _end_small(to, 0, big.cursor)
-    if big.count > SMALL_ELEMENTS_MAX // part:
+    if big.count > <size_t> (SMALL_ELEMENTS_MAX // part):
         return 0
     _open_big(&walk, big, 0, NO_INDEX)
     while next_element(&walk, &index, &item):
@@ -158,7 +158,7 @@ cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil:
             first = index
         count += 1
         size += item.size
-        if item.size > SMALL_KEPT_MAX or size > SMALL_BYTES_MAX // part:
+        if item.size > SMALL_KEPT_MAX or size > <size_t> (SMALL_BYTES_MAX // part):
             return 0
     word.texts, word.sizes, word.count = &item.text, &item.size, 1
     begin_cells(&draft, to, count, first, index)

@@ -428,7 +428,7 @@ cdef void _reply_record(Request request, const char* record, int form) noexcept 
 cdef void _reply_any(Request request, const Key* key, int64_t hidden_ms, size_t there, int64_t count, int form) noexcept nogil:
     """Replies with `count` uniform draws from the `there` visible fields; repeats are possible."""
     cdef Cursor cursor
-    cdef Field field
+    cdef Field field = Field(NULL, 0, NULL, 0, 0)
     cdef Field* fields
     cdef const char* record
     cdef size_t _, rank

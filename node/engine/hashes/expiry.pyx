@@ -57,7 +57,7 @@ cdef bint _deadline(
     if deadline_ms[0] < 0:
         request.refuse(b"ERR invalid expire time, must be >= 0")
         return False
-    if deadline_ms[0] > (DEADLINE_MAX_MS - base_ms) // unit_ms:
+    if deadline_ms[0] > (<int64_t> DEADLINE_MAX_MS - base_ms) // unit_ms:
         request.refuse(invalid)
         return False
     deadline_ms[0] = deadline_ms[0] * unit_ms + base_ms

@@ -156,7 +156,7 @@ cdef bint _is_whole(Input* data, int code, uint64_t fields) noexcept nogil:
 
 cdef bint _check_deadline(Input* data, Field* field, int64_t deadline_ms) noexcept nogil:
     field.deadline_ms = deadline_ms
-    return 0 <= deadline_ms <= TIME_MAX_MS or refuse(data, b"a field with an invalid expiry time")
+    return 0 <= deadline_ms <= <int64_t> TIME_MAX_MS or refuse(data, b"a field with an invalid expiry time")
 
 
 cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Field* field, Text* name, Text* text) noexcept nogil:

@@ -3,6 +3,7 @@
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
+from libc.string cimport memset
 
 from node.compiled.table cimport Table as Partition
 from node.engine.hashes.value cimport (
@@ -103,6 +104,7 @@ cdef class Hash(Held):
     cdef Key _key(self, uint64_t* entry):
         """A `Key` for this hash, as handlers use it, with `entry` as its table entry."""
         cdef Key key
+        memset(&key, 0, sizeof(Key))
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key
@@ -141,7 +143,7 @@ cdef class Hash(Held):
         assert all(self.get(name) == text for name, text, _ in fields)
         assert self.next_deadline() == (deadlines[0] if deadlines else None)
         for at in deadlines:
-            assert due_count(self.record, at) == len([other for other in deadlines if other <= at])
+            assert due_count(self.record, at) == <size_t> len([other for other in deadlines if other <= at])
 
 
 def take_due(Partition partition not None, bytes name not None, int64_t now_ms, Py_ssize_t limit, named=()):

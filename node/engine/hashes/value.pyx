@@ -257,7 +257,7 @@ cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
 
 cdef void set_field_deadline(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil:
     """Sets the deadline of an existing field; 0 removes the deadline."""
-    cdef size_t place
+    cdef size_t place = 0
     cdef uint64_t* entry
     cdef char* record
     cdef BigHash* hash

@@ -159,7 +159,7 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
 cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept nogil:
     """Builds a chunk from a run, with the cut replaced by `item` (NULL: by nothing)."""
     cdef size_t text = spliced_text(run, &cut, item), count = run.count - cut.count + (item != NULL)
-    to.memory = <char*> allocate(max(count + text, 1))
+    to.memory = <char*> allocate(max(count + text, <size_t> 1))
     to.places, to.first, to.count = <uint8_t> count, 0, <uint8_t> count
     to.room, to.start, to.end = <uint32_t> text, 0, <uint32_t> text
     write_spliced(run, &cut, item, <unsigned char*> to.memory, to.memory + count)

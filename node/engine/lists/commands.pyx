@@ -91,7 +91,7 @@ cdef int lindex(Request request) noexcept nogil:
     cdef Key key
     cdef int64_t index
     cdef Cursor cursor
-    cdef Item item
+    cdef Item item = Item(NULL, 0)
     cdef int found = read_list(request, &key, 1)
     if found == REFUSED:
         return 0

@@ -26,7 +26,7 @@ from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, 
 cdef Item _end_item(const char* record, bint left) noexcept nogil:
     """The first or last element."""
     cdef Cursor cursor
-    cdef Item item
+    cdef Item item = Item(NULL, 0)
     if left:
         open_cursor(&cursor, record, 0, 1)
         next_item(&cursor, &item)

@@ -350,7 +350,7 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
     cdef BigList* big
     cdef Cursor cursor
     cdef Place place
-    cdef Item old
+    cdef Item old = Item(NULL, 0)
     _expect(key, limits, 1, item.size, text_bytes(item.size) + 1)
     if not is_big(key.record):
         _splice_small(key, index, 1, item)

@@ -115,7 +115,7 @@ cdef int _next_members(Cursor* cursor, Member* members) noexcept nogil:
 cdef void _expect_questions(Source* source, size_t count) noexcept nogil:
     """Prepares a set for `count` lookups: indexes a small set if that pays."""
     cdef Cursor cursor
-    cdef Member member
+    cdef Member member = Member(NULL, 0, 0, 0)
     if count <= FEW or source.size <= FEW or is_big(source.record) or has_ints(source.record):
         return
     source.index = <Index*> allocate(sizeof(Index))
@@ -172,7 +172,7 @@ cdef void _open_seen(Seen* seen, const Source* sources, int count) noexcept nogi
         if sources[nth].record != NULL and has_ints(sources[nth].record):
             numbers += sources[nth].size
     open_index(&seen.index, total)
-    seen.digits = seen.next_digits = <char*> allocate(max(numbers, 1) * DIGITS_MAX)
+    seen.digits = seen.next_digits = <char*> allocate(max(numbers, <size_t> 1) * DIGITS_MAX)
 
 
 cdef bint _is_new(Seen* seen, Member* member) noexcept nogil:

@@ -231,7 +231,7 @@ cdef void _reply_few(Request request, const char* record, int64_t count) noexcep
 cdef void _reply_many(Request request, const char* record, int64_t count) noexcept nogil:
     """Replies with `count` members of a big set that has not many more, in one pass."""
     cdef Cursor cursor
-    cdef Member member
+    cdef Member member = Member(NULL, 0, 0, 0)
     cdef size_t left = set_length(record)
     open_cursor(&cursor, record)
     while count and next_member(&cursor, &member):

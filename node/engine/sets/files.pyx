@@ -62,7 +62,7 @@ cdef void _save_members(const char* record, Saving* to) noexcept nogil:
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef Cursor cursor
-    cdef Member member
+    cdef Member member = Member(NULL, 0, 0, 0)
     if has_ints(record):
         _save_ints(record, to)
         return SET_INTS

@@ -19,9 +19,7 @@ from node.engine.values import show
 
 
 cdef Member _member(bytes text):
-    cdef Member member
-    member.text, member.size, member.hashed = PyBytes_AS_STRING(text), PyBytes_GET_SIZE(text), 0
-    return member
+    return Member(text=PyBytes_AS_STRING(text), size=PyBytes_GET_SIZE(text), number=0, hashed=0)
 
 
 cdef class Set(Held):
@@ -78,6 +76,7 @@ cdef class Set(Held):
     cdef Key _key(self, uint64_t* entry):
         """A `Key` for this set, as handlers use it, with `entry` as its table entry."""
         cdef Key key
+        memset(&key, 0, sizeof(Key))
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key

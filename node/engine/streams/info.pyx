@@ -118,7 +118,7 @@ cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
             fork = -1
         count += max(before, fork) + 1 < KEY_BYTES
         before = fork
-        while depth and above[depth - 1] > fork:
+        while depth > 0 and above[depth - 1] > fork:
             depth -= 1
             gone = above[depth]
             over = above[depth - 1] if depth else -1

@@ -376,7 +376,7 @@ cdef bint _read_node(Reader* reader) noexcept nogil:
     cdef Stream* stream = reader.stream
     cdef Text text
     cdef Node node
-    cdef StreamId last
+    cdef StreamId last = 0
     cdef Node* added
     if not read_string(&reader.input, &reader.unpacked, &text):
         return False

@@ -258,7 +258,7 @@ cdef void _write_nameless(Walk* walk, Saving* to) noexcept nogil:
 cdef void _write_given_back(Walk* walk, Saving* to) noexcept nogil:
     """Writes the next released ID. Released entries come first in the age order."""
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups - 1]
-    cdef const Age* age = NULL if group.ages == NULL else <const Age*> entry_at(&group.ages.order, &walk.place)
+    cdef const Age* age = NULL if group.ages == NULL else <Age*> entry_at(&group.ages.order, &walk.place)
     if age == NULL or ms_of(age.place):
         walk.phase = GROUPS
         return

@@ -10,12 +10,10 @@
 #include "../processor.h"
 
 typedef float shoal_eight __attribute__((vector_size(32)));  /* in as many registers as it takes */
+typedef shoal_eight shoal_unaligned_eight __attribute__((aligned(1), may_alias));
 
-SHOAL_INLINE shoal_eight shoal_load(const float *from) {
-    shoal_eight loaded;
-    memcpy(&loaded, from, sizeof(loaded));
-    return loaded;
-}
+/* Not a function: how a function returns a vector depends on the instructions that it is compiled for. */
+#define shoal_load(from) (*(const shoal_unaligned_eight *) (from))
 
 /* Of floats. */
 SHOAL_INLINE float shoal_floats_body(const float *one, const float *other, size_t count) {

@@ -111,7 +111,7 @@ cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
     if at[0] == c"n":
         return _behind_word(at, end, b"null")
     behind = _behind_number(at, end)
-    return NULL if behind == at else behind
+    return <const char*> NULL if behind == at else behind
 
 
 # Values

@@ -97,7 +97,7 @@ cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links
     graph.slot_lead = sizeof(float) if form == BYTES else 0
     graph.slot_bytes = (graph.slot_lead + graph.vector_bytes + 3) & ~<size_t> 3
     graph.node_bytes = <char*> (node.links + 2 * links_max) - <char*> &node
-    while 2 << graph.level_bits <= links_max:
+    while <uint32_t> 2 << graph.level_bits <= links_max:
         graph.level_bits += 1
     _lay_out(graph, FIRST_PLACES)
 

@@ -1,6 +1,7 @@
 """Nearest-neighbour search in a graph: see search.pyx."""
 
 from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memcpy
 
 from node.engine.vectors.nodes cimport Graph, Node, Point
 
@@ -33,8 +34,10 @@ cdef inline uint32_t place_in(uint64_t key) noexcept nogil:
 
 cdef inline float distance_in(uint64_t key) noexcept nogil:
     cdef uint32_t bits = <uint32_t> (key >> 32)
+    cdef float distance
     bits = bits ^ <uint32_t> 0x80000000 if bits >> 31 else ~bits
-    return (<float*> &bits)[0]
+    memcpy(&distance, &bits, sizeof(distance))
+    return distance
 
 
 cdef uint64_t key_of(float distance, uint32_t place) noexcept nogil

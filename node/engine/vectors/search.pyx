@@ -13,7 +13,7 @@ World graphs, algorithms 2 and 5.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport qsort
-from libc.string cimport memset
+from libc.string cimport memcpy, memset
 
 from node.engine.memory cimport free, resized
 from node.engine.table cimport prefetch
@@ -31,7 +31,8 @@ cdef enum:
 
 cdef uint64_t key_of(float distance, uint32_t place) noexcept nogil:
     """Packs a distance and a node index into a key that sorts by distance. NaN sorts last."""
-    cdef uint32_t bits = (<uint32_t*> &distance)[0]
+    cdef uint32_t bits
+    memcpy(&bits, &distance, sizeof(bits))
     bits = <uint32_t> 0xFFFFFFFF if distance != distance else ~bits if bits >> 31 else bits | <uint32_t> 0x80000000
     return <uint64_t> bits << 32 | place
 
@@ -250,7 +251,7 @@ cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t co
     cdef Heap* found = &search.found
     cdef uint32_t place
     cdef uint64_t key, bit
-    cdef int _
+    cdef uint32_t _
     search.next = min(search.next, graph.count)
     for _ in range(min(search.next, <uint32_t> SCANNED_AT_ONCE)):
         search.next -= 1

@@ -81,6 +81,7 @@ cdef class Zset(Held):
     cdef Key _key(self, uint64_t* entry):
         """Wraps the set in a `Key`, as handlers use it. `entry` serves as its table entry."""
         cdef Key key
+        memset(&key, 0, sizeof(Key))
         entry[0] = <uint64_t> self.record
         key.entry, key.record = entry, self.record
         return key

@@ -442,7 +442,7 @@ cdef size_t write_small(char* to, const Member* members, size_t count) noexcept 
 cdef size_t _pack(const BigZset* zset, char* to) noexcept nogil:
     """`write_small` for the members of a big set."""
     cdef size_t count = zset.ranking.count, rank, size
-    cdef Member* members = <Member*> allocate(max(count, 1) * sizeof(Member))
+    cdef Member* members = <Member*> allocate(max(count, <size_t> 1) * sizeof(Member))
     cdef Place place
     place.chunk = place.at = 0
     for rank in range(count):
