@@ -101,11 +101,12 @@ cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
     A tree over keys of equal length has one node per key, one per branching point, and one per stretch
     without a branch.
     """
-    cdef int[KEY_BYTES + 1] above  # byte offsets of the branches on the path to the key, deepest last
-    cdef int depth = 0, fork, before = -1, gone, over
+    cdef int[KEY_BYTES + 1] above  # -1, then the byte offsets of the branches on the path to the key, deepest last
+    cdef int depth = 0, fork, before = -1
     cdef int64_t count = nodes.count
     cdef StreamId last, id
     cdef Place place
+    above[0] = -1
     to_first(&place)
     last = id_of(entry_at(nodes, &place))
     while place.chunk < nodes.size:
@@ -118,14 +119,12 @@ cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
             fork = -1
         count += max(before, fork) + 1 < KEY_BYTES
         before = fork
-        while depth > 0 and above[depth - 1] > fork:
+        while depth and above[depth] > fork:
             depth -= 1
-            gone = above[depth]
-            over = above[depth - 1] if depth else -1
-            count += 1 + (gone > max(over, fork) + 1)
-        if fork >= 0 and (not depth or above[depth - 1] < fork):
-            above[depth] = fork
+            count += 1 + (above[depth + 1] > max(above[depth], fork) + 1)
+        if above[depth] < fork:
             depth += 1
+            above[depth] = fork
     return count
 
 
