@@ -7,6 +7,7 @@ import sys
 import trio
 
 from node.app import banner
+from node.app.crashes import report_commands, report_crashes
 from node.app.node import Node
 from node.app.process import CannotStartError, PidFile, daemonize
 from node.base.collector import undisturbed
@@ -88,12 +89,14 @@ def serve(startup: Startup, given: bool) -> int:
     """Runs a node with this configuration; returns the exit status."""
     config = startup.config
     log = open_log(config, lambda: "X" if startup.as_sentinel else "M")
+    report_crashes(config, log)
     banner.say_starting(log, given)
     banner.say_unserved(log, config)
     pid_file = PidFile(config, log)
     try:
         with undisturbed():  # no garbage collection: nearly all new objects stay alive
             node = Node(config, startup.others, as_sentinel=startup.as_sentinel)
+        report_commands(config, node.dispatcher)
         return trio.run(node.run, pid_file)
     except ConfigFileError as wrong:
         log.warning(wrong.reason)

@@ -6,6 +6,7 @@ This file has the command itself and the subcommands that inspect the server, st
 from __future__ import annotations
 
 import time
+from typing import NoReturn
 
 from node.base.errors import CommandError
 from node.base.faults import Faults
@@ -13,6 +14,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.debug_faults import FAULT_SUBCOMMANDS
 from node.commands.debug_suites import SUITE_SUBCOMMANDS
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
+from node.compiled import crash
 from node.config.config import Config
 from node.config.table import ENABLE_DEBUG_COMMAND
 from node.keyspace.database import Policy
@@ -169,6 +171,11 @@ def _reload(deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
         raise CommandError(b"ERR Error trying to load the RDB dump, check server logs.") from None
     deps.log.notice("DB reloaded by DEBUG RELOAD")
     return OK
+
+
+@SUBCOMMANDS.add(b"SEGFAULT", arity=2, help=("SEGFAULT", "    Crash the server with SIGSEGV."))
+def _segfault(_deps: DebugDeps, _call: Call, _argv: list[bytes]) -> NoReturn:
+    crash.segfault()
 
 
 @SUBCOMMANDS.add(

@@ -27,6 +27,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, realloc
 from libc.string cimport memcpy
 
+from node.compiled.crash cimport prepare_thread
 from node.compiled.epoll cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLET, EPOLLHUP, EPOLLIN, EPOLLRDHUP, epoll_create1, epoll_ctl,
     epoll_event, epoll_wait,
@@ -186,6 +187,7 @@ cdef void* _run(void* given) noexcept nogil:
     cdef Socket* socket
     cdef int count, number, fd, timeout_ms
     cdef uint64_t ignored
+    prepare_thread()
     while True:
         orders = _oldest_first(take_all(&thread.orders, NULL))
         timeout_ms = 0

@@ -117,6 +117,10 @@ LOGLEVEL = choice(
 )
 LOGFILE = text("logfile", "", "Log file; empty is standard output.", mutable=False)
 LOG_FORMAT = choice("log-format", ("legacy", "logfmt"), "legacy", "Format of log lines.")
+CRASH_LOG_ENABLED = yes_no("crash-log-enabled", True, "Write a report to the log when the process crashes.")
+HIDE_USER_DATA_FROM_LOG = yes_no(
+    "hide-user-data-from-log", True, "Leave the arguments of commands out of a crash report."
+)
 LOG_TIMESTAMP_FORMAT = choice(
     "log-timestamp-format",
     ("legacy", "iso8601", "milliseconds"),

@@ -19,7 +19,7 @@ from node.config.special import OomScores
 MB = 1 << 20
 
 _ALLOCATOR = "Shoal has its own allocator and tables, which have no such settings"
-_CRASHES = "a failing node logs a Python traceback"
+_CRASHES = "a crash always ends with the same report, and by its signal"
 _ALWAYS_LATER = "a replica always frees its old data incrementally"
 _NO_MPTCP = "connections are plain TCP"
 _NO_RDMA = "RDMA is not supported"
@@ -33,9 +33,6 @@ _TESTING = "a testing aid of redis-server"
 SOCKET_MARK_ID = integer(
     "socket-mark-id", 0, "Mark on sockets.", high=UINT_MAX, mutable=False, ignored="sockets are not marked"
 )
-HIDE_USER_DATA_FROM_LOG = yes_no(
-    "hide-user-data-from-log", True, "Keep users' data out of the log.", ignored="user data is never logged"
-)
 SET_PROC_TITLE = yes_no(
     "set-proc-title", True, "Show the address in ps.", mutable=False, ignored="ps shows the command line"
 )
@@ -45,7 +42,6 @@ PROC_TITLE_TEMPLATE = text(
     "Format of the process title.",
     ignored="ps shows the command line",
 )
-CRASH_LOG_ENABLED = yes_no("crash-log-enabled", True, "Report crashes.", ignored=_CRASHES)
 CRASH_MEMCHECK_ENABLED = yes_no(
     "crash-memcheck-enabled", True, "Test memory after crashes.", ignored=_CRASHES
 )

@@ -63,3 +63,5 @@ _SECRETS: dict[bytes, Callable[[list[bytes]], Iterable[int]]] = {
     b"CONFIG|SET": _values_of_config,
     b"MIGRATE": _login_of_migrate,
 }
+WITH_SECRETS = tuple(_SECRETS)
+"""The names of the commands that may have secret arguments."""

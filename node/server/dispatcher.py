@@ -86,6 +86,9 @@ class Dispatcher:
         self.table = table
         self._plane = plane
         self._stream_plane: Plane | None = None  # created once the node replicates from a primary
+        # Where the crash report finds the running commands.
+        self.planes = [plane]
+        self.running: list[tuple[Command, list[bytes]]] = []
         self._block = block
         self.gates = deps.gates
         self.runner: Runner = self.run  # for the full path; wrapped while more must be recorded
@@ -308,6 +311,7 @@ class Dispatcher:
             return 0, False
         if self._stream_plane is None:
             self._stream_plane = stream.for_stream(self._plane)
+            self.planes.append(self._stream_plane)
             self._choose()
         return stream.obey(self._stream_plane, session, data, end_s)
 
@@ -357,6 +361,7 @@ class Dispatcher:
             monitor(session, command, argv)
         start_ns = perf_counter_ns()
         reply: bytes | Block
+        self.running.append((command, argv))
         try:
             if self.run_command is None:
                 reply = command.run(session.call, argv)
@@ -366,6 +371,8 @@ class Dispatcher:
                 command.counts.failed += 1
         except CommandError as refused:
             reply = self._refused(command, refused)
+        finally:
+            self.running.pop()
         elapsed_ns = perf_counter_ns() - start_ns
         command.counts.add(elapsed_ns)
         if not self._after.in_unit:

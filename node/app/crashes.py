@@ -1,0 +1,29 @@
+"""Sets up the crash report (node/compiled/crash.pyx). Its state is the process's, so one node may do this."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from node.base.version import SHOAL_VERSION
+from node.compiled import crash, crash_commands
+from node.config.config import Config
+from node.config.table import CRASH_LOG_ENABLED, HIDE_USER_DATA_FROM_LOG
+from node.observe.log import Log
+from node.observe.redaction import WITH_SECRETS
+from node.registry.registry import Command
+from node.server.dispatcher import Dispatcher
+
+
+def report_crashes(config: Config, log: Log) -> None:
+    """From now on a crash writes a report to the log, if crash-log-enabled says so."""
+    crash.install(log.path, f"Shoal {SHOAL_VERSION}, Python {sys.version.split()[0]}, {os.uname().machine}")
+    crash.enable(config[CRASH_LOG_ENABLED])
+    config.on_change(CRASH_LOG_ENABLED, crash.enable)
+
+
+def report_commands(config: Config, dispatcher: Dispatcher) -> None:
+    """Adds the running commands to the report; their arguments too, unless hide-user-data-from-log is on."""
+    crash_commands.watch(dispatcher.planes, dispatcher.running, Command, WITH_SECRETS)
+    crash_commands.hide_arguments(config[HIDE_USER_DATA_FROM_LOG])
+    config.on_change(HIDE_USER_DATA_FROM_LOG, crash_commands.hide_arguments)
