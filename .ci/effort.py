@@ -10,7 +10,7 @@ according to who calls it, directly or not:
 | Python alone | -O1 |
 | the import of the module alone, or for a traceback | -O0 |
 
-A function that is not recognised, in the C of another Cython, keeps the level of the module.
+A function that is not recognised keeps the level of the module.
 """
 
 from __future__ import annotations

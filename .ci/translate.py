@@ -2,16 +2,20 @@
 
 More than half of Cython's time went to declarations (.pxd), which each module read anew. Here one process
 reads them all, once, and each translation begins in a copy of it (fork), which it may change as Cython likes.
-That uses private parts of Cython. With a version where they are others, each module reads its declarations.
+That uses private parts of Cython, so pyproject.toml pins its version.
 """
 
 from __future__ import annotations
 
 import gc
+import json
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Iterable
+from contextlib import redirect_stderr
 from functools import cache
+from io import StringIO
 from pathlib import Path
 from typing import Any
 
@@ -117,17 +121,11 @@ def is_translated(source: Path, target: Path) -> bool:
     return all(file.stat().st_mtime_ns <= made for file in used_by(source))
 
 
-def prepare(sources: Iterable[Path]) -> Declarations | None:
-    """What `translate` needs for any of these modules; None with a Cython that is other than expected. The
-    process shall make copies of itself afterwards.
-    """
+def prepare(sources: Iterable[Path]) -> Declarations:
+    """What `translate` needs for any of these modules. The process shall make copies of itself afterwards."""
     gc.disable()  # it took a quarter of the time, and each translation ends with its process
-    try:
-        context = Declarations.from_options(_options())
-        context.read({file for source in sources for file in used_by(source) if file.suffix == ".pxd"})
-    except (AttributeError, TypeError) as other:
-        print(f"  with this version of Cython it takes longer: {other}")
-        return None
+    context = Declarations.from_options(_options())
+    context.read({file for source in sources for file in used_by(source) if file.suffix == ".pxd"})
     gc.freeze()
     return context
 
@@ -136,28 +134,24 @@ def _options(**more: Any) -> CompilationOptions:
     return CompilationOptions(default_options, compiler_directives=DIRECTIVES, include_path=["."], **more)
 
 
-def _translated(source: Path, written: Path, context: Declarations | None) -> Any:
-    """Cython's result."""
-    options = _options(output_file=str(written))
-    if context is not None:
-        try:
-            context.keep(used_by(source))
-            return Main.compile_single(str(source), options, _name(source), context=context)
-        except (AttributeError, TypeError):
-            pass  # a Cython that is other than expected, though `prepare` has not noticed it
-    return Main.compile(str(source), options)
-
-
-def translate(source: Path, target: Path, context: Declarations | None) -> bool:
+def translate(source: Path, target: Path, context: Declarations) -> bool:
     """Writes a module's C, unless it is what it was: then nobody has to compile it again.
 
-    False when there are errors, which Cython has shown. The context is used up.
+    False when there are errors, which are shown. Cython's warnings become warnings of the C compiler, so that
+    every build of this C shows them. The context is used up.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
     written = target.with_suffix(".new.c")
-    if _translated(source, written, context).num_errors:
+    context.keep(used_by(source))
+    with redirect_stderr(StringIO()) as messages:
+        result = Main.compile_single(
+            str(source), _options(output_file=str(written)), _name(source), context=context
+        )
+    if result.num_errors:
+        print(messages.getvalue(), end="", file=sys.stderr)
         return False
-    written.write_text(marked(written.read_text()))
+    warnings = [f"#warning {json.dumps(line)}\n" for line in messages.getvalue().splitlines() if line]
+    written.write_text(marked(written.read_text()) + "".join(warnings))
     if target.exists() and _code(written) == _code(target):
         written.unlink()
     else:
