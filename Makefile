@@ -11,7 +11,7 @@ SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick slow soak peers check format bench package wheel newest lowest constraints clean editable data-plane
+.PHONY: help up down test quick slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable data-plane
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect"
@@ -20,6 +20,7 @@ help:
 	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
 	@echo "make soak         the long tests too; SHOAL_SOAK_S=3600 lets the mixed workload between Shoal and"
 	@echo "                  redis-server run for an hour in each direction"
+	@echo "make sanitize     run the tests of compiled code under ASan and UBSan (gcc); TESTS=PATH: only those"
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
@@ -113,6 +114,9 @@ slow: $(VENV)/installed-for-tests
 soak: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest
 
+sanitize: $(VENV)/installed-for-tests
+	@$(BIN)/python tests/support/sanitized.py $(TESTS)
+
 # Tests beside these servers are skipped where they are not installed. Versions: those that were tried.
 PEERS := build/peers
 peers: $(PEERS)/redis-8 $(PEERS)/valkey-9
@@ -150,7 +154,7 @@ wheel: $(VENV)/installed
 	  || { rm -rf build/wheel; echo "Nothing was compiled: install a C compiler and Python's headers"; exit 1; }
 	@mkdir -p dist && mv build/wheel/*.whl dist/ && ls dist/*.whl
 
-# A lane for CI beside make test: it fails when a new release of a dependency breaks something.
+# A lane for CI beside make test: it fails when a new release of a dependency breaks something. Cython stays at its pin.
 NEWEST := build/newest
 newest:
 	@rm -rf $(NEWEST)

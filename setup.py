@@ -1,6 +1,9 @@
 """Compiles the engine (node/engine) and the rest of the data plane (node/compiled).
 
-A module that does not compile ends the installation.
+A module that does not compile ends the installation; a warning does not.
+
+`build_ext --sanitize address` (or `thread`) builds the same C with gcc's sanitizers, into build/sanitized.
+There a warning is an error. tests/support/sanitized.py runs what it has built.
 """
 
 from __future__ import annotations
@@ -32,7 +35,27 @@ SOURCES = sorted(
 )
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
 # One level for all modules: gcc takes that of the precompiled header. .ci/effort.py lowers it by function.
-FLAGS = ["-O3", "-g0", "-w"]
+FLAGS = ["-O3", "-g0"]
+WARNINGS = [
+    "-Wall",
+    "-Wextra",
+    "-Wno-attributes",  # .ci/effort.py writes those of gcc and of clang, and each ignores the other's
+]
+SANITIZERS = {
+    "address": ["-fsanitize=address,undefined", "-fno-wrapv"],
+    "thread": ["-fsanitize=thread"],
+}
+# Unoptimised code builds fastest, and makes every access that its source has. The macros rewrite the
+# attributes of .ci/effort.py: nothing is optimised, and code that only imports a module is not instrumented.
+# That halves the time.
+SANITIZED_FLAGS = [
+    "-O0",
+    "-g1",
+    "-Werror",
+    "-fstrict-aliasing",  # for its warnings
+    "-Doptimize(level)=",
+    '-Doptnone=no_sanitize("address", "undefined")',
+]
 # What runs once, when a module is imported, took a sixth of gcc's time to optimise; clang ignores this.
 ONCE = ("CYTHON_SMALL_CODE", '__attribute__((cold, optimize("O0")))')
 AT_ONCE = len(os.sched_getaffinity(0))
@@ -44,6 +67,27 @@ class BuildAndTell(build_ext):
 
     Each has a process of its own, from Cython to the linker.
     """
+
+    user_options = [
+        *build_ext.user_options,
+        ("sanitize=", None, f"build with a sanitizer: {' or '.join(SANITIZERS)}"),
+        ("only=", None, "build only these modules, separated by commas"),
+    ]
+
+    def initialize_options(self) -> None:
+        super().initialize_options()
+        self.sanitize = self.only = None
+
+    def finalize_options(self) -> None:
+        super().finalize_options()
+        self.flags = [*FLAGS, *WARNINGS]
+        if self.sanitize:
+            self.flags = [*SANITIZED_FLAGS, *SANITIZERS[self.sanitize], *WARNINGS]
+            self.build_lib = f"build/sanitized/{self.sanitize}"
+            self.build_temp = f"{self.build_lib}/temp"
+        if self.only:
+            by_name = {extension.name: extension for extension in self.extensions}
+            self.extensions = [by_name[name] for name in self.only.split(",")]
 
     def run(self) -> None:
         for file in Path("node").glob("**/*.so"):  # of modules that are gone, which would still be imported
@@ -91,7 +135,8 @@ class BuildAndTell(build_ext):
         header.write_text("#include_next <Python.h>\n")
         made = header.with_suffix(".h.gch")
         folders = [f"-I{folder}" for folder in [*include, *self.compiler.include_dirs]]
-        as_modules_do = [*self.compiler.compiler_so, *folders, *FLAGS, "-DPY_SSIZE_T_CLEAN="]
+        flags = [flag for flag in self.flags if flag != "-Werror"]  # gcc warns of include_next here
+        as_modules_do = [*self.compiler.compiler_so, *folders, *flags, "-DPY_SSIZE_T_CLEAN="]
         command = [*as_modules_do, "-x", "c-header", "-c", header, "-o", made]
         if subprocess.run(command, capture_output=True, check=False).returncode:
             made.unlink(missing_ok=True)
@@ -128,7 +173,7 @@ class BuildAndTell(build_ext):
         if not newer_group([c_file, *headers], made):
             made.touch()  # declarations have changed, but nothing that it uses
             return
-        extension.sources = [str(c_file)]
+        extension.sources, extension.extra_compile_args = [str(c_file)], self.flags
         self.build_lib = str(Path(self.build_temp, "linked"))
         self.force = True  # what is there may be half of one
         self.build_extension(extension)
@@ -186,7 +231,6 @@ def modules() -> list[Extension]:
             [str(path)],
             [*include, str(path.parent)],
             define_macros=[ONCE],
-            extra_compile_args=FLAGS,
         )
         for path in SOURCES
     ]

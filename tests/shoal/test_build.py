@@ -7,7 +7,9 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections.abc import Callable
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -31,10 +33,10 @@ def build(tmp_path: Path) -> Build:
     for name in ("setup.py", ".ci/translate.py", ".ci/effort.py"):
         shutil.copy(ROOT / name, tmp_path / name)
 
-    def run(sources: dict[str, str], **environment: str) -> subprocess.CompletedProcess[str]:
+    def run(sources: dict[str, str], *options: str, **environment: str) -> subprocess.CompletedProcess[str]:
         for name, source in sources.items():
             (place / (name if "." in name else f"{name}.pyx")).write_text(source)
-        command = [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"]
+        command = [sys.executable, "setup.py", "--quiet", "build_ext", *(options or ["--inplace"])]
         return subprocess.run(
             command, cwd=tmp_path, env={**os.environ, "SHOAL_COMPILED": "yes", **environment},
             capture_output=True, text=True, check=False, start_new_session=True,
@@ -133,12 +135,15 @@ ALONE = """
 import sys
 from pathlib import Path
 sys.path.insert(0, ".ci")
-from translate import prepare, translate
-source = Path(sys.argv[1])
-sources = [source, *map(Path, sys.argv[3:])]
-context = prepare(sources)
-assert context is not None, "this Cython has other private parts: see .ci/translate.py"
-translate(source, Path(sys.argv[2]), context if len(sources) > 1 else None)
+from Cython.Compiler import Main
+from effort import marked
+from translate import DIRECTIVES, prepare, translate
+source, target, *others = map(Path, sys.argv[1:])
+if others:
+    translate(source, target, prepare([source, *others]))
+else:
+    Main.compile(str(source), output_file=str(target), compiler_directives=DIRECTIVES, include_path=["."])
+    target.write_text(marked(target.read_text()))
 """
 
 
@@ -172,6 +177,44 @@ def test_a_module_that_does_not_compile_ends_the_build(
     assert "bad" in last
     assert "does not compile, for the reason above" in last
     assert made(tmp_path) == set()
+
+
+@pytest.mark.parametrize(
+    ("source", "warning"),
+    [
+        ("def less(int one, size_t other):\n    return one < other\n", "sign-compare"),
+        ("def answer():\n    return 42\n    print()\n", "Unreachable code"),
+    ],
+    ids=["C", "Cython"],
+)
+def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
+    build: Build, source: str, warning: str
+) -> None:
+    ordinary = build({"one": source})
+    assert (ordinary.returncode, warning in ordinary.stderr) == (0, True)
+    sanitized = build({}, "--sanitize", "address")
+    assert (sanitized.returncode, warning in sanitized.stderr) == (1, True)
+
+
+def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
+    build: Build, tmp_path: Path
+) -> None:
+    assert build({"one": GOOD}).returncode == 0
+    before = {file: file.stat().st_mtime_ns for file in tmp_path.glob("**/one.*")}
+    ended = build({}, "--sanitize", "address")
+    assert (ended.returncode, ended.stdout.split(), ended.stderr) == (0, ["node.compiled.one"], "")
+    assert {file: file.stat().st_mtime_ns for file in before} == before
+    [module] = tmp_path.glob("build/sanitized/address/node/compiled/one.*.so")
+    assert b"__asan_report_load" in module.read_bytes()
+    assert b"__ubsan_handle" in module.read_bytes()
+    assert build({}, "--sanitize", "address").stdout == ""
+
+
+def test_cython_is_pinned_to_the_version_that_is_tested() -> None:
+    """.ci/translate.py uses its private classes."""
+    pin = f"cython=={version('cython')}"
+    assert pin in tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
+    assert pin in (ROOT / "constraints.txt").read_text().lower().splitlines()
 
 
 def test_without_a_compiler_the_last_line_says_what_to_install(build: Build, tmp_path: Path) -> None:

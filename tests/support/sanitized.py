@@ -1,84 +1,143 @@
-"""The compiled data plane built with one of gcc's sanitizers, which report what C allows and nobody means.
+"""Runs compiled code under gcc's sanitizers, which report what C allows and nobody means.
 
-sanitized = Sanitized(tmp_path, "thread", ["io_threads", "plane"])
-process = sanitized.start_node(["--port", "10000"], output=log.fileno(), directory=tmp_path)
-...
-assert sanitized.reports() == ""
+    sanitized = Sanitized(tmp_path, "thread", ["node.compiled.io_threads"])
+    process = sanitized.start_node(["--port", "10000"], output=log.fileno(), directory=tmp_path)
+    ...
+    assert sanitized.reports() == ""
+
+setup.py builds the instrumented modules into build/sanitized, and rebuilds only what has changed.
+
+As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`. Arguments are for pytest,
+and replace the tests of each run.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
-import shutil
+import shlex
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Iterable, Sequence
+import tempfile
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import pytest
 
 from programs import program
 
 ROOT = Path(__file__).parents[2]
-COMPILED = Path("node/compiled")
+BUILT = ROOT / "build" / "sanitized"
+PYTHON = os.environ.get("SHOAL_PLAIN_PYTHON", sys.executable)  # without sanitizers, even if this one has them
 
-LIBRARIES = {"thread": "libtsan.so", "address": "libasan.so"}
+LIBRARIES = {"thread": ["libtsan.so"], "address": ["libasan.so", "libubsan.so"]}
 OPTIONS = {
-    "thread": ("TSAN_OPTIONS", "report_signal_unsafe=0 exitcode=0"),
-    # Python frees little at its end, and a node means to try more memory than there is.
-    "address": ("ASAN_OPTIONS", "detect_leaks=0 allocator_may_return_null=1"),
+    "TSAN_OPTIONS": "report_signal_unsafe=0 exitcode=0",
+    # Python frees little at its end, and a node means to try more memory than there is. After an abort, the
+    # node's own crash report names the command. Python allocates so often that deep stacks would be slow.
+    "ASAN_OPTIONS": "detect_leaks=0 allocator_may_return_null=1 abort_on_error=1 malloc_context_size=8",
+    "UBSAN_OPTIONS": "halt_on_error=1 abort_on_error=1 print_stacktrace=1",
+}
+REFUSED_ALLOCATION = "WARNING: AddressSanitizer failed to allocate"
+
+Allocator = Literal["malloc", "pages"]
+"""With `malloc` each record and each Python object has guard bytes around it, and freed memory is not reused
+soon. With `pages` the engine's own allocator runs, and records are aligned as they are in production.
+"""
+
+RUNS: dict[Allocator, list[str]] = {
+    "malloc": ["tests/compat", "tests/node/engine", "tests/node/compiled", "tests/node/scripting"],
+    "pages": ["tests/compat", "tests/node/engine/test_memory.py"],
 }
 
 
 class Sanitized:
-    """The packages in `directory`, with some modules compiled anew.
+    """A Python, `python`, that imports instrumented modules: those named, or all. So do the Pythons that it
+    starts. It and its reports are in `directory`.
 
-    `thread` finds memory that two threads use at once, `address` what is read or written outside of its
-    bounds or after it was freed.
+    `thread` finds memory that two threads use at once. `address` finds accesses out of bounds or after a
+    free, and undefined behaviour.
     """
 
     def __init__(
-        self, directory: Path, sanitizer: Literal["thread", "address"], modules: Iterable[str]
+        self,
+        directory: Path,
+        sanitizer: Literal["thread", "address"],
+        modules: Sequence[str] = (),
+        allocator: Allocator = "malloc",
     ) -> None:
-        self._packages = directory / "packages"
-        self._sanitizer = sanitizer
-        self._library = _output(program("gcc"), f"-print-file-name={LIBRARIES[sanitizer]}")
-        if not os.path.isabs(self._library):
-            pytest.skip(f"gcc's {sanitizer} sanitizer is not there")
-        for package in ("node", "gossip"):
-            ignored = shutil.ignore_patterns("__pycache__")
-            shutil.copytree(ROOT / package, self._packages / package, ignore=ignored)
-        for name in modules:
-            self._compile(name)
+        self._folder = directory / f"{sanitizer}-{allocator}"
+        self.python = self._folder / "python"
+        libraries = ":".join(map(_library, LIBRARIES[sanitizer]))
+        _build(sanitizer, modules)
+        (self._folder / "modules").mkdir(parents=True)
+        for name in modules or _all_modules():
+            file = name.replace(".", "/") + sysconfig.get_config_var("EXT_SUFFIX")
+            (self._folder / "modules" / f"{name}.so").symlink_to(BUILT / sanitizer / file)
+        (self._folder / "sitecustomize.py").symlink_to(ROOT / "tests/support/instrumented/sitecustomize.py")
+        variables = {**OPTIONS, "SHOAL_PLAIN_PYTHON": PYTHON}
+        if allocator == "malloc":
+            variables["PYTHONMALLOC"] = "malloc"  # node/engine/memory.pyx follows it too
+        command = [program("setarch"), "--addr-no-randomize"]  # the sanitizers need fixed addresses
+        command += ["env", "-u", "PYTHONMALLOC", f"LD_PRELOAD={libraries}"]
+        command += [f"{name}={value}" for name, value in variables.items()]
+        self.python.write_text(
+            "#!/bin/sh\n"
+            f'export PYTHONPATH={shlex.quote(str(self._folder))}"${{PYTHONPATH:+:$PYTHONPATH}}"\n'
+            f'exec {shlex.join([*command, PYTHON])} "$@"\n'
+        )
+        self.python.chmod(0o755)
 
-    def _compile(self, name: str) -> None:
-        source = self._packages / COMPILED / f"{name}.c"
-        library = self._packages / COMPILED / (name + sysconfig.get_config_var("EXT_SUFFIX"))
-        _output(sys.executable, "-m", "cython", str(COMPILED / f"{name}.pyx"), "-o", str(source))
-        flags = ["-shared", "-fPIC", "-O1", "-g", "-w", f"-fsanitize={self._sanitizer}"]
-        _output(program("gcc"), *flags, "-I", sysconfig.get_path("include"), str(source), "-o", str(library))
-
-    def start_node(self, words: Sequence[str], *, output: int, directory: Path) -> subprocess.Popen[bytes]:
-        return self.start("-m", "node", *words, stdout=output, stderr=output, cwd=directory)
-
-    def start(self, *words: str, **how: Any) -> subprocess.Popen[bytes]:
-        """Runs Python with these words. The sanitizers need addresses that are not random."""
-        variable, options = OPTIONS[self._sanitizer]
-        environment = {
-            **os.environ,
-            "PYTHONPATH": str(self._packages),
-            "PYTHONMALLOC": "malloc",  # each piece of memory for itself, so that it has bounds
-            "LD_PRELOAD": self._library,
-            variable: f"log_path={self._packages / 'report'} {options}",
-        }
-        command = [program("setarch"), "--addr-no-randomize", sys.executable, "-P", *words]
-        return subprocess.Popen(command, env=environment, **how)
+    def start_node(
+        self, arguments: Sequence[str], *, output: int, directory: Path
+    ) -> subprocess.Popen[bytes]:
+        command = [self.python, "-m", "node", *arguments]
+        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+        return subprocess.Popen(command, stdout=output, stderr=output, cwd=directory, env=environment)
 
     def reports(self) -> str:
-        return "\n".join(path.read_text() for path in self._packages.glob("report*"))
+        """What the sanitizers have found so far, in all processes."""
+        lines = (line for file in self._folder.glob("report-*") for line in file.read_text().splitlines())
+        return "\n".join(line for line in lines if REFUSED_ALLOCATION not in line)
 
 
-def _output(*command: str) -> str:
-    return subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout.strip()
+def _library(name: str) -> str:
+    path = subprocess.check_output([program("gcc"), f"-print-file-name={name}"], text=True).strip()
+    if not os.path.isabs(path):
+        pytest.skip(f"gcc's {name} is not there")
+    return path
+
+
+def _all_modules() -> list[str]:
+    return [".".join(path.relative_to(ROOT).with_suffix("").parts) for path in ROOT.glob("node/**/*.pyx")]
+
+
+def _build(sanitizer: str, modules: Sequence[str]) -> None:
+    command = [PYTHON, "setup.py", "--quiet", "build_ext", "--sanitize", sanitizer]
+    command += ["--only", ",".join(modules)] if modules else []
+    BUILT.mkdir(parents=True, exist_ok=True)
+    with (BUILT / "lock").open("w") as lock:  # tests run side by side
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.run(command, cwd=ROOT, env={**os.environ, "CC": program("gcc")}, check=True)
+
+
+def main(arguments: list[str]) -> int:
+    """Returns 1 if a test fails or a sanitizer reports anything, even in a process that no test misses."""
+    status = 0
+    with tempfile.TemporaryDirectory() as directory:
+        for allocator, tests in RUNS.items():
+            sanitized = Sanitized(Path(directory), "address", allocator=allocator)
+            print(f"Under ASan and UBSan, with records from {allocator}:", flush=True)
+            command = [sanitized.python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
+            failed = subprocess.run([*command, *(arguments or tests)], cwd=ROOT, check=False).returncode
+            if reports := sanitized.reports():
+                print(reports, flush=True)
+            if failed or reports:
+                status = 1
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
