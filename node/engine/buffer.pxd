@@ -17,7 +17,7 @@ cdef struct Buffer:  # all zeros: empty
 cdef inline char* reserve(Buffer* buffer, size_t more) noexcept nogil:
     """Reserves `more` bytes at the end and returns their address. The existing content may move."""
     cdef size_t room = buffer.size + more
-    if room > buffer.room:
+    if room >= buffer.room:  # never returns NULL, which memcpy may not be given even for 0 bytes
         room += (room >> 1) + 64
         buffer.start = <char*> resized(buffer.start, room)
         buffer.room = room

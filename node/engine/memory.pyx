@@ -25,6 +25,8 @@ from libc.stdlib cimport abort, malloc, realloc
 from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
+from node.engine.bounds cimport bounded
+
 
 cdef extern from "<sys/mman.h>" nogil:
     void* mmap(void* address, size_t size, int protection, int flags, int fd, long offset)
@@ -105,10 +107,11 @@ cdef void* allocate(size_t size) noexcept nogil:
 cdef void* resized(void* memory, size_t size) noexcept nogil:
     """Like `realloc`, but never NULL. `memory` may be NULL, and may move."""
     cdef size_t before = allocated_bytes(memory)
-    cdef void* moved = realloc(memory, size)
+    cdef void* moved = NULL
     while moved == NULL:
-        _give_reserve(size)
         moved = realloc(memory, size)
+        if moved == NULL:
+            _give_reserve(size)
     count_heap(<Py_ssize_t> allocated_bytes(moved) - <Py_ssize_t> before)
     return moved
 
@@ -147,10 +150,11 @@ cdef char* take_block(size_t size) noexcept nogil:
     """A block of at least this size."""
     cdef Page* page
     cdef char* block
+    cdef size_t wanted = size
     global _used_bytes
     size = block_bytes(size)
     if size > _longest:
-        return <char*> allocate(size)
+        return bounded(<char*> allocate(size), wanted)
     page = _roomy[size // FINE_STEP_BYTES]
     if page == NULL:
         page = _new_page(size)
@@ -164,7 +168,7 @@ cdef char* take_block(size_t size) noexcept nogil:
     _used_bytes += size
     if _is_full(page, size):
         _unlink(page, size)
-    return block
+    return bounded(block, wanted)
 
 
 cdef void give_block(char* block, size_t size) noexcept nogil:
@@ -178,7 +182,7 @@ cdef void give_block(char* block, size_t size) noexcept nogil:
         return
     _used_bytes -= size
     was_full = _is_full(page, size)
-    memcpy(block, &page.given_back, sizeof(char*))
+    memcpy(bounded(block, size), &page.given_back, sizeof(char*))
     page.given_back = block
     page.count -= 1
     if was_full:
@@ -238,7 +242,7 @@ cdef void _free_page(Page* page) noexcept nogil:
     """A system page may hold several of our pages; it is returned to the kernel with the last of them."""
     cdef Region* region = page.region
     cdef size_t number = (<char*> page - region.start) // PAGE_BYTES
-    cdef size_t count = max(_system_page_bytes // PAGE_BYTES, 1), first = number - number % count
+    cdef size_t count = max(_system_page_bytes // PAGE_BYTES, <size_t> 1), first = number - number % count
     cdef uint64_t neighbours = ((<uint64_t> 1 << count) - 1) << first
     global _regions, _held_bytes
     if not region.free:

@@ -5,6 +5,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
+from node.engine.bounds cimport bounded
 from node.engine.memory cimport block_bytes, give_block, take_block
 from node.engine.values cimport release, shared
 
@@ -31,6 +32,8 @@ cdef char* _bare_record(
         record = take_block(size)
         if old != NULL:
             give_block(old, record_bytes(old))
+    else:
+        bounded(record, size)
     record[0] = <char> (kind | (LONG if is_long else 0) | (TIMED if deadline_ms else 0))
     if is_long:
         memcpy(record + 4, &long_key, 4)
@@ -43,7 +46,8 @@ cdef char* _bare_record(
     if kind & NOTED:
         memset(record + head, 0, NOTE_BYTES)
         head += NOTE_BYTES
-    memcpy(record + head, key, key_size)
+    if key_size:
+        memcpy(record + head, key, key_size)
     return record
 
 
@@ -63,10 +67,12 @@ cdef char* new_record(
     `kind`, the record gets a note, set to 0.
 
     The record `old` (may be NULL) is reused if it has the right size, and freed otherwise. It must no longer
-    own a big value. `key` and `value` must not point into it. The record takes over a reference in `value`.
+    own a big value. `key` and `value` must not point into it, and may be NULL if empty. The record takes over a
+    reference in `value`.
     """
     cdef char* record = _bare_record(key, key_size, kind, value_size, deadline_ms, old)
-    memcpy(value_of(record), value, value_size)
+    if value_size:
+        memcpy(value_of(record), value, value_size)
     return record
 
 
@@ -96,9 +102,10 @@ cdef char* stretched_record(char* old, size_t place, size_t gone, size_t more) n
     cdef char* record
     size += more - gone
     if block_bytes(value + size - old) == record_bytes(old) and (old[0] & LONG or size <= SHORT_VALUE_MAX):
+        bounded(old, record_bytes(old))
         memmove(value + place + more, value + place + gone, rest)
         _set_value_bytes(old, size)
-        return old
+        return bounded(old, value + size - old)
     record = changed_record(old, old[0] & (KIND | TYPE), NULL, size)
     memcpy(value_of(record), value, place)
     memcpy(value_of(record) + place + more, value + place + gone, rest)

@@ -21,6 +21,7 @@ from node.engine.arrays.cells cimport (
     cells_before, copy_far, end_cells, far_bytes, free_far, overwrite_cell, read_cell, read_nth, splice_cells,
 )
 from node.engine.lists.runs cimport text_at
+from node.engine.bounds cimport bounded
 from node.engine.memory cimport allocate, block_bytes, free, give_block, take_block
 from node.engine.records cimport VALUE, changed_record
 from node.engine.streams.order cimport (
@@ -192,7 +193,8 @@ cdef void _put_cells(char** memory, const char* cells, size_t size) noexcept nog
         if old:
             _give_cells(memory[0])
         memory[0] = take_block(_room_for(size)) if size else NULL
-    memcpy(memory[0], cells, size)
+    if size:
+        memcpy(bounded(memory[0], _room_for(size)), cells, size)
 
 
 cdef size_t _set_cells(char** memory, uint64_t place, const Words* words) noexcept nogil:

@@ -19,6 +19,7 @@ from libc.math cimport fabsf, roundf, sqrtf
 from libc.stdint cimport int8_t, int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
+from node.engine.bounds cimport bounded
 from node.engine.memory cimport allocate, block_bytes, free, give_block, resized, take_block
 
 
@@ -178,6 +179,7 @@ cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nog
             give_block(<char*> node.attributes, had)
         node.attributes = <Attributes*> take_block(needed) if size else NULL
     if size:
+        bounded(<char*> node.attributes, sizeof(uint32_t) + size)
         node.attributes.size = <uint32_t> size
         memcpy(node.attributes.text, text, size)
 

@@ -249,7 +249,7 @@ cdef int _compare_descending(const void* one, const void* other) noexcept nogil:
 
 cdef void _sort(Search* search) noexcept nogil:
     """Sorts the results and drops those beyond COUNT."""
-    if search.order:
+    if search.order and search.size:
         qsort(search.found, search.size, sizeof(Found), _compare if search.order == ASCENDING else _compare_descending)
         if search.count and search.size > <size_t> search.count:
             search.size = search.count
