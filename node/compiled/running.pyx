@@ -2,7 +2,7 @@
 """Runs a command and records how long it took."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport INT64_MIN, int64_t, uint32_t
 
 from node.compiled.attributes cimport read
 from node.compiled.binding cimport set_last
@@ -74,12 +74,18 @@ cdef int _run_whole(Plane plane, object session, Native native) except -2:
 
 
 cdef int _note_use(Plane plane, Native native, int word) except -1:
-    """Records an access to the key in argument `word`."""
+    """Records an access to the key in argument `word`. It must not expire the key, because the command has
+    run, and expiry is propagated before a command.
+    """
     cdef Key key
     cdef uint32_t before, after
-    if plane.find(&key, word):
+    cdef int64_t now_ms = plane.now_ms
+    plane.now_ms = INT64_MIN
+    plane.find(&key, word)
+    plane.now_ms = now_ms
+    if key.record != NULL:
         before = note_of(key.record)
-        after = plane._uses.used(before, plane.now_ms, native.writes, plane._touches or native.always_touches)
+        after = plane._uses.used(before, now_ms, native.writes, plane._touches or native.always_touches)
         if after != before:
             note_at(key.entry, after)
     return 0
