@@ -45,6 +45,7 @@ BATCHES_UNANSWERED = 2
 ATTEMPTS_AT_ONE_KEY = 8
 BLOCKED_KIND = b"migrate"
 NO_KEY = b"+NOKEY\r\n"
+_FAR_MS = 2**62  # a later expiry time is sent as it is: added to the target's clock, its TTL could overflow
 _CANNOT_CONNECT = b"IOERR error or timeout connecting to the client"
 _CANNOT_WRITE = b"IOERR error or timeout writing to target instance"
 _CANNOT_READ = b"IOERR error or timeout reading to target instance"
@@ -257,12 +258,15 @@ class Moving:
             if value is None:
                 return []
             payload = await self._payload(job, key, value)
-        ttl_ms = 0
-        deadline_ms = db.deadline(key)
-        if deadline_ms is not None:
-            ttl_ms = max(1, deadline_ms - self._clock.update())
+        options = b"$7\r\nREPLACE\r\n" if replace else b""
+        ttl_ms = db.deadline(key) or 0
+        is_absolute = ttl_ms > _FAR_MS
+        if is_absolute:
+            options += b"$6\r\nABSTTL\r\n"
+        elif ttl_ms:
+            ttl_ms = max(1, ttl_ms - self._clock.update())
         head = b"*%d\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n$%d\r\n%d\r\n$%d\r\n" % (
-            5 if replace else 4,
+            4 + replace + is_absolute,
             len(self._restore),
             self._restore,
             len(key),
@@ -271,7 +275,7 @@ class Moving:
             ttl_ms,
             sum(map(len, payload)),
         )
-        return [head, *payload, b"\r\n$7\r\nREPLACE\r\n" if replace else b"\r\n"]
+        return [head, *payload, b"\r\n" + options]
 
     async def _payload(self, job: _Job, key: bytes, value: Value) -> list[bytes] | None:
         """The value's payload, or None if the value changed while the payload was being built."""
