@@ -324,7 +324,7 @@ cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept 
     cdef Buffer told
     if claims.has_changed or has_moved:
         request.changed(&claims.key, c"t", b"")
-    if has_moved and not claims.has_changed:
+    if has_moved and not claims.claimed:  # each claim carries the position
         retell_position(request, &claims.key, claims.group)
     if claims.is_new and not claims.claimed:  # CREATECONSUMER must be propagated first
         if request.retold_count == NOT_RETOLD:
@@ -374,8 +374,9 @@ cdef bint _read_claim_options(Request request, Claims* claims, int word) noexcep
             request.refuse_word(b"ERR Unrecognized XCLAIM option '", word, b"'")
             return False
         word += 1
-    # A time in the future or before 1970 comes from a wrong clock, which is no reason to fail.
-    if not 0 <= claims.time_ms <= request.now_ms:
+    # A time in the future or before 1970 comes from a wrong clock, which is no reason to fail. A primary's
+    # clock may be ahead of ours.
+    if claims.time_ms < 0 or (claims.time_ms > request.now_ms and not request.obeys):
         claims.time_ms = request.now_ms
     return True
 

@@ -8,7 +8,7 @@ from libc.stdint cimport int64_t
 
 from node.engine.command cimport whole
 from node.engine.request cimport FOUND, REFUSED, Key, Request
-from node.engine.streams.common cimport create_stream, exact_id, find_stream, loose_id
+from node.engine.streams.common cimport create_stream, exact_id, find_stream, loose_id, retell_integer
 from node.engine.streams.groups cimport (
     NOT_KNOWN, Group, add_consumer, add_group, remove_consumer, remove_group,
 )
@@ -73,12 +73,30 @@ cdef bint _read_options(Request request, bint* creates, int64_t* entries_read) n
     return True
 
 
+cdef int64_t _limited(Request request, const Key* key, int64_t entries_read) noexcept nogil:
+    """A client cannot claim more entries than were added. A primary can, because reading may count past them.
+    So a limited count is propagated as what it has become.
+    """
+    cdef int64_t added = stream_of(key.record).entries_added
+    cdef int word
+    if entries_read <= added or request.obeys:
+        return entries_read
+    request.retell(request.count)
+    for word in range(request.count):
+        if word > 5 and request.is_word(word - 1, b"entriesread"):
+            retell_integer(request, added)
+        else:
+            request.retell_word(request.words[word], request.sizes[word])
+    return added
+
+
 cdef inline bint _is_last(Request request, int word) noexcept nogil:
     return request.sizes[word] == 1 and request.words[word][0] == c"$"
 
 
 cdef int create(Request request) noexcept nogil:
     cdef Key key
+    cdef Group* group
     cdef StreamId id = 0
     cdef int64_t entries_read
     cdef bint creates = False
@@ -98,9 +116,10 @@ cdef int create(Request request) noexcept nogil:
         id = stream_of(key.record).last_id
     if not found:
         create_stream(request, &key)
-    entries_read = min(entries_read, stream_of(key.record).entries_added)
-    if add_group(stream_of(key.record), request.words[3], request.sizes[3], id, entries_read) == NULL:
+    group = add_group(stream_of(key.record), request.words[3], request.sizes[3], id, NOT_KNOWN)
+    if group == NULL:
         return request.refuse(b"BUSYGROUP Consumer Group name already exists")
+    group.entries_read = _limited(request, &key, entries_read)
     request.changed(&key, c"t", b"xgroup-create")
     return request.reply(b"+OK\r\n", 5)
 
@@ -121,7 +140,7 @@ cdef int setid(Request request) noexcept nogil:
         id = stream_of(key.record).last_id
     elif not loose_id(request, 4, &id):
         return 0
-    group.last_id, group.entries_read = id, min(entries_read, stream_of(key.record).entries_added)
+    group.last_id, group.entries_read = id, _limited(request, &key, entries_read)
     request.changed(&key, c"t", b"xgroup-setid")
     return request.reply(b"+OK\r\n", 5)
 

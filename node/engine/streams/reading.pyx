@@ -9,7 +9,7 @@ With CLAIM, XREADGROUP first returns pending entries that have been idle long en
 (ages.pyx). A client blocked with CLAIM also wakes up when the oldest pending entry becomes claimable.
 
 XREADGROUP is propagated as an XCLAIM for each delivery, an XGROUP SETID for the group's new position, and an
-XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history is not propagated.
+XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history counts as a delivery too.
 
 Source: the pages of the two commands; https://redis.io/docs/data-types/streams/.
 """
@@ -447,10 +447,11 @@ cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, co
         retell_claim(request, &source.key, source.group, delivery)
 
 
-cdef void _reply_history(Request request, const Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
+cdef void _reply_history(Request request, Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
     """Replies with the consumer's pending entries. An entry deleted since has null for its fields."""
     cdef size_t place = request.out_bytes
     cdef int64_t replied = 0
+    cdef bint has_delivered = False
     cdef Cursor cursor
     cdef Entry entry
     cdef Delivery* delivery
@@ -464,6 +465,8 @@ cdef void _reply_history(Request request, const Source* source, const Consumer* 
             delivery = <Delivery*> look_up(&source.group.pending, id)
             hand_over(source.group, delivery, delivery.consumer, request.now_ms)
             delivery.count += delivery.count < INT64_MAX
+            retell_claim(request, &source.key, source.group, delivery)
+            has_delivered = True
         else:
             request.reply(b"*2\r\n", 4)
             reply_id(request, id)
@@ -471,6 +474,8 @@ cdef void _reply_history(Request request, const Source* source, const Consumer* 
         replied += 1
         move_on(&consumer.pending, &here)
     request.put_head(place, c"*", replied)
+    if has_delivered:
+        request.changed(&source.key, c"t", b"")
 
 
 # Command declarations: see node.registry.spec

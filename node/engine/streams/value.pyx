@@ -20,7 +20,7 @@ Consumer groups are in groups.pyx, the deduplication of producers' entries is in
 Source: t_stream.c of Redis 7.2, the comments in streamAppendItem.
 """
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memcpy, memmove
 
 from node.compiled.listpacks cimport FRAME_BYTES_MAX, LISTPACK_END, SHORT_MAX, put_bytes, write_number, write_text
@@ -328,7 +328,7 @@ cdef void append_entry(
     elements += 1 + (<unsigned char> node.pack[4] | <int> <unsigned char> node.pack[5] << 8)
     put_bytes(node.pack + 4, min(elements, ELEMENTS_UNKNOWN), 2)
     set_counts(node, node.live + 1, removed)
-    stream.entries_added += 1
+    stream.entries_added += stream.entries_added < INT64_MAX
     stream.last_id = id
     if not stream.length:
         stream.first_id = id

@@ -384,7 +384,7 @@ def test_each_change_has_its_event(client, events):
         "XGROUP SETID s g 0": ["xgroup-setid"],
         "XADD s 6-0 f v": ["xadd"],
         "XREADGROUP GROUP g c STREAMS s >": [""],
-        "XREADGROUP GROUP g c STREAMS s 0": [],
+        "XREADGROUP GROUP g c STREAMS s 0": [""],
         "XREADGROUP GROUP g d STREAMS s >": ["xgroup-createconsumer"],
         "XCLAIM s g c 0 6-0": [""],
         "XAUTOCLAIM s g d 0 0": [""],
@@ -428,6 +428,15 @@ def test_a_primary_may_tell_a_limit_with_exact_trimming(client):
     assert client.call("XTRIM", "s", "MAXLEN", "=", 2, "LIMIT", 1) == 6
 
 
+def test_a_delivery_time_of_the_primary_may_be_ahead_of_our_clock(client, node):
+    later_ms = node.clock.now_ms + 3_600_000
+    client.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+    client.call("XADD", "s", "1-0", "f", "v")
+    client.session.from_primary = True
+    client.call("XCLAIM", "s", "g", "c", 0, "1-0", "TIME", later_ms, "FORCE", "JUSTID")
+    assert str(later_ms) in str(client.call("XINFO", "STREAM", "s", "FULL"))
+
+
 def test_reading_through_a_group_is_told_as_what_it_did(client, node, told):
     now_ms = node.clock.now_ms
     client.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
@@ -442,7 +451,9 @@ def test_reading_through_a_group_is_told_as_what_it_did(client, node, told):
             "XGROUP CREATECONSUMER s g d",
             "XGROUP SETID s g 2-0 ENTRIESREAD 2",
         ],
-        "XREADGROUP GROUP g c STREAMS s 0": [],
+        "XREADGROUP GROUP g c STREAMS s 0": [
+            f"XCLAIM s g c 0 1-0 TIME {now_ms} RETRYCOUNT 2 FORCE JUSTID LASTID 2-0"
+        ],
         "XCLAIM s g c 0 3-0 LASTID 3-0": ["XGROUP SETID s g 3-0 ENTRIESREAD 2"],
         "XCLAIM s g e 0 1-0 RETRYCOUNT 5 TIME 77": [
             "XCLAIM s g e 0 1-0 TIME 77 RETRYCOUNT 5 FORCE JUSTID LASTID 3-0"
