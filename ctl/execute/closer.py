@@ -79,7 +79,8 @@ class CloserLooks:
         found: dict[int, dict[str, int]] = {}
 
         async def one(member: Member) -> None:
-            if member.view and examination.directive(member, "cluster-slot-stats-enabled") == "yes":
+            enabled = (examination.directive(member, "cluster-slot-stats-enabled") or "").split()
+            if member.view and ("yes" in enabled or "cpu" in enabled):
                 stats = await slot_stats(self._fleet, member.view.address, member.line.slots)
                 found.update(stats or {})
 

@@ -24,7 +24,6 @@ from __future__ import annotations
 import json
 import math
 import os
-import re
 import shlex
 import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -42,6 +41,7 @@ from ctl.execute.forerunner import OWN_SERVER, begun
 from ctl.execute.node_conf import Directive, directory_of, render, shifted
 from ctl.execute.processes import Process, is_running, spawn, spawn_forks, terminate
 from ctl.execute.tls import TlsOptions
+from ctl.plan.log_lines import parse_line
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
@@ -54,7 +54,6 @@ READY_EVERY_S = 0.02
 STOP_TIMEOUT_S = 15.0
 ID_LENGTH_MIN = 4
 _SEE_LOG = "Fatal error loading the DB"
-_TELLER = re.compile(r"(\d+):[A-Z] ")  # the id of the process that wrote a log line
 
 
 @dataclass(frozen=True, slots=True)
@@ -502,18 +501,14 @@ def last_words(log: Path, pid: int) -> str:
         lines = []
     if not lines:
         return "its log is empty"
-    if (teller := _TELLER.match(lines[-1])) and int(teller[1]) < pid:
-        return (
-            "it has logged nothing"  # the line is from an earlier start; children of `pid` have greater ids
-        )
+    last = parse_line(lines[-1])
+    if last is not None and last.pid < pid:
+        return "it has logged nothing"  # the line is from an earlier start; children have greater ids
     if lines[-1].startswith("[") or _SEE_LOG in lines[-1]:
         # An unreadable data file: after the reason comes a report of what was read, or a generic line.
-        reasons = [line for line in lines if " # " in line and _SEE_LOG not in line]
-        return reasons[-1].partition(" # ")[2] if reasons else lines[-1]
+        warnings = (line.message for line in map(parse_line, reversed(lines)) if line and line.is_warning)
+        return next((message for message in warnings if _SEE_LOG not in message), lines[-1])
     # A fatal error in the configuration names the directive on the line before.
     if len(lines) > 1 and lines[-2].startswith(">>>"):
         return f"{lines[-2].removeprefix('>>>').strip()}: {lines[-1]}"
-    # In a log line, the message follows the log level's mark.
-    return next(
-        (lines[-1].partition(mark)[2] for mark in (" # ", " * ", " - ") if mark in lines[-1]), lines[-1]
-    )
+    return lines[-1] if last is None else last.message

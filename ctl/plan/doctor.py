@@ -248,6 +248,23 @@ def full_coverage(examination: Examination) -> Iterator[Finding]:
         )
 
 
+def without_effect(examination: Examination) -> Iterator[Finding]:
+    """Shoal reports the directives that it accepts but ignores, if they are not at their default."""
+    where: dict[str, list[Member]] = {}
+    for member in examination.answering():
+        if names := info(member, "directives_without_effect"):
+            where.setdefault(names, []).append(member)
+    for names, members in where.items():
+        yield Finding(
+            "warning",
+            "without-effect",
+            f"set, but without effect on {everywhere(examination, members)}: {names.replace(',', ', ')}",
+            "Shoal accepts these directives so that it can start from a Redis or Valkey configuration file.",
+            ids(members),
+            "The log gives the reason for each: ctl cluster logs. Remove them from the configuration.",
+        )
+
+
 def versions(examination: Examination) -> Iterator[Finding]:
     kinds: dict[str, list[Member]] = {}
     for member in examination.answering():
@@ -286,6 +303,7 @@ LOOKS: tuple[Look, ...] = (
     memory_limit,
     *doctor_load.LOOKS,
     output_limits,
+    without_effect,
     versions,
     full_coverage,
 )

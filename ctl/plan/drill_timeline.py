@@ -3,8 +3,7 @@
 A `Mark` is one event that a node logged or that was observed about it. Its time is on the drill's clock,
 where 0 is the moment of the fault. Node ids are replaced by addresses for readability.
 
-Source: the cluster, replication and sentinel log lines of redis-server 7; they carry local time in
-milliseconds.
+Source: the cluster, replication and sentinel log lines of redis-server 7.
 """
 
 from __future__ import annotations
@@ -12,10 +11,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Literal
 
 from ctl.plan.drill_outage import Outage
+from ctl.plan.log_lines import parse_line
 from ctl.plan.watch import Happening
 from ctl.sentinels import SentinelView, address_of, flags_of
 
@@ -25,7 +24,6 @@ Kind = Literal[
     "disk", "switch", "write", "gap", "well", "seen", "sdown", "odown", "named",
 ]  # fmt: skip
 
-_LINE = re.compile(r"\d+:[A-Z] (\d\d? [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d\.\d{3}) [.\-*#] (.*)")
 _NODE_ID = re.compile(r"\b[0-9a-f]{40}\b(?: \([^)]*\))?")
 _SAYINGS: tuple[tuple[Kind, str], ...] = (
     ("pfail", "possibly failing"),
@@ -84,13 +82,11 @@ class Mark:
 def marks_of(lines: Iterable[str], node: str, names: Mapping[str, str], fault_at_s: float) -> list[Mark]:
     """The marks in one node's log. `names` gives addresses by node id, `fault_at_s` is Unix time."""
     found = []
-    for line in lines:
-        match = _LINE.match(line)
-        if match is None or (kind := _kind(match[2])) is None:
+    for text in lines:
+        if (kind := _kind(text)) is None or (line := parse_line(text)) is None:
             continue
-        at_s = datetime.strptime(match[1], "%d %b %Y %H:%M:%S.%f").timestamp()
-        text = _NODE_ID.sub(lambda found: names.get(found[0][:40], found[0][:8]), match[2])
-        found.append(Mark((at_s - fault_at_s) * 1000, node, kind, text.strip("* ").rstrip(".")))
+        text = _NODE_ID.sub(lambda found: names.get(found[0][:40], found[0][:8]), line.message)
+        found.append(Mark((line.at_s - fault_at_s) * 1000, node, kind, text.strip("* ").rstrip(".")))
     return found
 
 

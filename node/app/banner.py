@@ -54,16 +54,16 @@ def say_starting(log: Log, given: bool) -> None:
         )
 
 
-def say_unserved(log: Log, config: Config) -> None:
-    """Logs a line for each configured directive that has no effect here."""
-    for directive in config.unserved():
-        log.notice(directive.unserved_line)
+def say_without_effect(log: Log, config: Config) -> None:
+    """Warns of each configured directive that has no effect here."""
+    for warning in config.without_effect.values():
+        log.warning(warning)
 
 
 def say_mode(log: Log, config: Config, identity: Identity) -> None:
-    """Logs the banner, or the one line that replaces it."""
+    """Logs the banner, or the one line that replaces it. Parsers of structured logs get no banner."""
     to_terminal = not config[SYSLOG_ENABLED] and not config[LOGFILE] and os.isatty(1)
-    if to_terminal or config[ALWAYS_SHOW_LOGO]:
+    if (to_terminal or config[ALWAYS_SHOW_LOGO]) and log.format == "legacy":
         log.raw(
             _LOGO.format(
                 version=SHOAL_VERSION,

@@ -368,7 +368,7 @@ class Parts:
             services, lines, self.acl, self.modules,
             by_slot=self.cluster is not None, obeys=lambda: self.policy.obeys, as_sentinel=self.as_sentinel,
         )  # fmt: skip
-        self.accesses.bind(self.table)
+        self.accesses.bind(self.table, self.databases, self.after.watchers)
         self.eviction = make_eviction(self)
         writer, stream = self.aof.writer, self.replication.stream
         self.encoded_sinks |= {writer.feed: writer.feed_encoded, stream.feed: stream.feed_encoded}

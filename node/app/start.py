@@ -8,6 +8,7 @@ import trio
 
 from node.app import banner
 from node.app.crashes import report_commands, report_crashes
+from node.app.kernel import configure_kernel
 from node.app.node import Node
 from node.app.process import CannotStartError, PidFile, daemonize
 from node.base.collector import undisturbed
@@ -91,12 +92,13 @@ def serve(startup: Startup, given: bool) -> int:
     log = open_log(config, lambda: "X" if startup.as_sentinel else "M")
     report_crashes(config, log)
     banner.say_starting(log, given)
-    banner.say_unserved(log, config)
+    banner.say_without_effect(log, config)
     pid_file = PidFile(config, log)
     try:
         with undisturbed():  # no garbage collection: nearly all new objects stay alive
             node = Node(config, startup.others, as_sentinel=startup.as_sentinel)
         report_commands(config, node.dispatcher)
+        configure_kernel(node)
         return trio.run(node.run, pid_file)
     except ConfigFileError as wrong:
         log.warning(wrong.reason)

@@ -193,8 +193,9 @@ def _count_by_slot(parts: Parts) -> None:
         return
     counters, dispatcher = parts.slot_counters, parts.dispatcher
 
-    def apply(enabled: bool) -> None:
-        counters.enable(enabled)
+    def apply(wanted: frozenset[str]) -> None:
+        counters.enable(wanted)
+        enabled = counters.totals is not None
         dispatcher.runner = counters.counted(dispatcher.run) if enabled else dispatcher.run
         parts.guards.set(Guard.SLOT_STATS, enabled)
 

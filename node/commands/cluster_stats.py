@@ -2,7 +2,7 @@
 
 Keys are always counted, over all databases. Memory is estimated on request, from a few keys of each slot. The
 other counters (`node.observe.slot_counters`) slow down every command, so they exist only while
-cluster-slot-stats-enabled is yes.
+cluster-slot-stats-enabled asks for them.
 
 Source: https://valkey.io/commands/cluster-slot-stats/; memory-bytes is of Redis 8.2, operations our own.
 """

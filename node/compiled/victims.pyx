@@ -30,7 +30,7 @@ cdef enum:
     BY_DEADLINE = 1
     BY_CHANCE = 2
 
-ORDERS = {"lru": BY_USE, "lfu": BY_USE, "ttl": BY_DEADLINE, "random": BY_CHANCE}
+ORDERS = {"lru": BY_USE, "lrm": BY_USE, "lfu": BY_USE, "ttl": BY_DEADLINE, "random": BY_CHANCE}
 
 
 cdef struct Candidate:

@@ -40,6 +40,7 @@ class Config:
         self._values[DIR] = os.getcwd()
         self._hooks: dict[Directive[Any], list[Hook]] = {}
         self.answers: dict[int, bytes] = {}  # cached replies to CONFIG GET *, by protocol version
+        self.without_effect: dict[str, str] = {}  # such directives that are not at their default → warning
 
     def __getitem__(self, directive: Directive[T]) -> T:
         value: T = self._values[directive]
@@ -51,8 +52,7 @@ class Config:
 
     def store(self, directive: Directive[T], value: T) -> None:
         """Set a value without checks or hooks: at startup, or after a command (REPLICAOF) has applied it."""
-        self._values[directive] = value
-        self.answers = {}
+        self._update({directive: value})
 
     def on_change(self, directive: Directive[T], hook: Callable[[T], None]) -> None:
         """Call `hook` with each new value that CONFIG SET gives; it may raise ConfigError to refuse it.
@@ -69,14 +69,6 @@ class Config:
     def resolve(self, path: str) -> str:
         """Resolve a directive's path relative to `dir`."""
         return os.path.join(self[DIR], path)
-
-    def unserved(self) -> list[Directive[Any]]:
-        """Directives set to request a feature that is not supported yet. Turning one off is fine."""
-        return [directive for directive in TABLE if self._is_unserved(directive)]
-
-    def _is_unserved(self, directive: Directive[Any]) -> bool:
-        value = self._values[directive]
-        return bool(directive.later and value and value != directive.default)
 
     def get(self, patterns: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
         """Names (aliases too) and values for CONFIG GET. Hidden directives must be named in full."""
@@ -138,12 +130,18 @@ class Config:
                     self._roll_back(before, done)
                     raise _failed(directive.name.encode(), error.reason) from None
                 done.append(hook)
-        for directive in filter(self._is_unserved, values):
-            self.notice(directive.unserved_line)
+        for directive in values:
+            if directive.name in self.without_effect:
+                self.warn(directive.warning)
 
     def _update(self, values: Mapping[Directive[Any], Any]) -> None:
         self._values.update(values)
         self.answers = {}
+        for directive, value in values.items():
+            if directive.warning and value != directive.default:
+                self.without_effect[directive.name] = directive.warning
+            else:
+                self.without_effect.pop(directive.name, None)
 
     def _roll_back(self, before: Mapping[Directive[Any], Any], done: Iterable[Hook]) -> None:
         self._update(before)

@@ -65,7 +65,7 @@ class Directive(Generic[T]):
     """One configuration directive, compared and hashed by identity: reading a value is one dict lookup.
 
     `ignored` says why a redis-server directive has no effect here; it is still accepted and shown. `later`
-    names the feature that is not implemented yet; setting the directive logs that text. `protected`
+    names the feature that is not implemented yet. Setting either kind logs that text. `protected`
     directives need enable-protected-configs, and `hidden` ones are shown only when named in full. Values of
     `sensitive` ones must not reach logs, and `deny_loading` ones cannot change while data is loading. A
     `volatile` one names a file that may have changed, so setting the same value again rereads the file.
@@ -99,9 +99,11 @@ class Directive(Generic[T]):
         return value
 
     @property
-    def unserved_line(self) -> str:
-        """The log line for a value that asks for a feature that is not implemented yet."""
-        return f"Directive {self.name} is accepted but not supported yet: {self.later}"
+    def warning(self) -> str:
+        """The log line for a value other than the default; empty if the directive has its effect."""
+        if self.later:
+            return f"Directive {self.name} is accepted but not supported yet: {self.later}"
+        return self.ignored and f"Directive {self.name} is accepted but has no effect: {self.ignored}"
 
     def format(self, value: T) -> bytes:
         """As CONFIG GET prints it."""

@@ -93,14 +93,14 @@ class Integer(Kind[int]):
 
 
 class Memory(Kind[int]):
-    """Bytes, with an optional unit."""
+    """Bytes, with an optional unit; also -1, if that is `low`."""
 
     def __init__(self, low: int, high: int) -> None:
         self.low = low
         self.high = high
 
     def parse(self, words: Sequence[bytes], _old: int, /) -> int:
-        size_bytes = parse_memory(words[0])
+        size_bytes = -1 if (self.low, words[0]) == (-1, b"-1") else parse_memory(words[0])
         if size_bytes is None:
             raise ConfigError("argument must be a memory value")
         _check_bounds(size_bytes, self.low, self.high)

@@ -343,6 +343,33 @@ class Percentiles(Kind[tuple[float, ...]]):
         return "percentages"
 
 
+def _flags(words: Sequence[bytes], known: Sequence[str]) -> frozenset[str]:
+    """One or more of the `known` words, in any case. Raises ConfigError."""
+    flags = frozenset(word.lower().decode("latin-1") for word in words)
+    if not flags or not flags <= set(known):
+        raise ConfigError(f"argument(s) must be one of the following: {', '.join(known)}")
+    return flags
+
+
+class SlotMetrics(Kind[frozenset[str]]):
+    """A set of the metrics that are kept by slot; `yes` is all of them and `no` none."""
+
+    multi_arg = True
+    WORDS = ("cpu", "net", "mem")
+
+    def parse(self, words: Sequence[bytes], _old: frozenset[str], /) -> frozenset[str]:
+        flags = _flags(words, ("no", "yes", *self.WORDS))
+        return frozenset(self.WORDS) if "yes" in flags else flags - {"no"}
+
+    def format(self, value: frozenset[str]) -> bytes:
+        if len(value) == len(self.WORDS):
+            return b"yes"
+        return " ".join(word for word in self.WORDS if word in value).encode() or b"no"
+
+    def describe(self) -> str:
+        return f"yes, no, or a set of {', '.join(self.WORDS)}"
+
+
 class ShutdownFlags(Kind[frozenset[str]]):
     """A set of SHUTDOWN options; the empty set (`default`) saves if there are save points."""
 
@@ -350,12 +377,10 @@ class ShutdownFlags(Kind[frozenset[str]]):
     WORDS = ("save", "nosave", "now", "force", "safe", "failover")
 
     def parse(self, words: Sequence[bytes], _old: frozenset[str], /) -> frozenset[str]:
-        flags = {word.lower().decode("latin-1") for word in words}
-        if not flags or not flags <= {"default", *self.WORDS}:
-            raise ConfigError(f"argument(s) must be one of the following: default, {', '.join(self.WORDS)}")
+        flags = _flags(words, ("default", *self.WORDS))
         if flags >= {"save", "nosave"}:
             raise ConfigError("shutdown options SAVE and NOSAVE can't be used simultaneously")
-        return frozenset(flags - {"default"})
+        return flags - {"default"}
 
     def format(self, value: frozenset[str]) -> bytes:
         return " ".join(word for word in self.WORDS if word in value).encode() or b"default"

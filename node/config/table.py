@@ -31,6 +31,7 @@ from node.config.special import (
     Directory,
     KeyspaceEvents,
     Networks,
+    OomScores,
     OutputBufferLimits,
     OutputBufferLimitsKind,
     Percentiles,
@@ -38,6 +39,7 @@ from node.config.special import (
     SavePoint,
     SavePoints,
     ShutdownFlags,
+    SlotMetrics,
 )
 
 MB = 1 << 20
@@ -116,7 +118,7 @@ LOGLEVEL = choice(
     "loglevel", ("debug", "verbose", "notice", "warning", "nothing"), "notice", "Lowest level that is logged."
 )
 LOGFILE = text("logfile", "", "Log file; empty is standard output.", mutable=False)
-LOG_FORMAT = choice("log-format", ("legacy", "logfmt"), "legacy", "Format of log lines.")
+LOG_FORMAT = choice("log-format", ("legacy", "logfmt", "json"), "legacy", "Format of log lines.")
 CRASH_LOG_ENABLED = yes_no("crash-log-enabled", True, "Write a report to the log when the process crashes.")
 HIDE_USER_DATA_FROM_LOG = yes_no(
     "hide-user-data-from-log", True, "Leave the arguments of commands out of a crash report."
@@ -137,6 +139,17 @@ SYSLOG_FACILITY = choice(
     mutable=False,
 )
 ALWAYS_SHOW_LOGO = yes_no("always-show-logo", False, "Show the banner in log files too.", mutable=False)
+DISABLE_THP = yes_no("disable-thp", True, "Turn off transparent huge pages for the process.", mutable=False)
+OOM_SCORE_ADJ = choice(
+    "oom-score-adj",
+    ("no", "yes", "relative", "absolute"),
+    "no",
+    "Adjust the score of the out-of-memory killer: relative to the score at start-up, or absolutely.",
+    synonyms={"relative": "yes"},
+)
+OOM_SCORE_ADJ_VALUES = special(
+    "oom-score-adj-values", OomScores(), (0, 200, 800), "Scores of a primary, a replica and their children."
+)
 SHUTDOWN_TIMEOUT = integer("shutdown-timeout", 10, "Seconds a shutdown waits for lagging replicas.")
 SHUTDOWN_ON_SIGINT = special(
     "shutdown-on-sigint", ShutdownFlags(), frozenset(), "How the node shuts down on SIGINT."
@@ -208,9 +221,11 @@ MAXMEMORY_POLICY = choice(
         "volatile-lfu",
         "volatile-random",
         "volatile-ttl",
+        "volatile-lrm",
         "allkeys-lru",
         "allkeys-lfu",
         "allkeys-random",
+        "allkeys-lrm",
         "noeviction",
     ),
     "noeviction",
@@ -525,9 +540,10 @@ REPL_DISKLESS_SYNC_MAX_REPLICAS = integer(
 )
 REPL_DISKLESS_LOAD = choice(
     "repl-diskless-load",
-    ("disabled", "on-empty-db", "swapdb"),
+    ("disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"),
     "disabled",
-    "Load a primary's snapshot as it arrives; swapdb keeps the old data until it has loaded.",
+    "Load a primary's snapshot as it arrives; swapdb keeps the old data until it has loaded, while flushdb"
+    " and flush-before-load drop it first.",
     deny_loading=True,
 )
 MIN_REPLICAS_TO_WRITE = integer(
@@ -669,10 +685,11 @@ CLUSTER_LAST_BACKUP = special(
 CLUSTER_BLACKLIST_TTL = integer(
     "cluster-blacklist-ttl", 60, "Seconds for which a forgotten node is ignored.", high=LONG_MAX
 )
-CLUSTER_SLOT_STATS_ENABLED = yes_no(
+CLUSTER_SLOT_STATS_ENABLED = special(
     "cluster-slot-stats-enabled",
-    False,
-    "Count commands, CPU and network by slot, which slows all commands down.",
+    SlotMetrics(),
+    frozenset(),
+    "What is counted by slot. cpu and net slow all commands down; memory is reported even without mem.",
 )
 CLUSTER_SLOT_MIGRATION_LOG_MAX_LEN = integer(
     "cluster-slot-migration-log-max-len",
@@ -699,7 +716,7 @@ REPLICA_FULL_SYNC_BUFFER_LIMIT = memory(
     "Bytes of changes buffered while a slot import loads its snapshot; 0: the replica output buffer limit.",
     high=LONG_MAX,
 )
-SLOT_MIGRATION_MAX_FAILOVER_REPL_BYTES = integer(
+SLOT_MIGRATION_MAX_FAILOVER_REPL_BYTES = memory(
     "slot-migration-max-failover-repl-bytes",
     0,
     "Bytes of a slot migration that may be unsent when writes are paused; -1: no limit.",

@@ -1,7 +1,8 @@
 """Directives of Redis and Valkey that have no effect on this server, each with the reason in `ignored`.
 
-They are accepted and shown, so that a node starts with a Redis or Valkey configuration file. If a user would
-rely on a directive, say to keep clients out or to keep keys, only its default is accepted (`only`).
+They are accepted and shown, so that a node starts with a Redis or Valkey configuration file. A value other
+than the default gets a warning in the log and is listed in INFO. If a user would rely on a directive, say to
+keep clients out or to keep keys, only its default is accepted (`only`).
 
 Ignored directives whose value is still reported (`hz`) are in `node.config.table`.
 """
@@ -11,10 +12,9 @@ from __future__ import annotations
 from typing import Any
 
 from node.config.checks import only
-from node.config.declare import choice, integer, memory, optional, special, text, yes_no
+from node.config.declare import choice, integer, memory, optional, text, yes_no
 from node.config.directive import Directive
 from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX
-from node.config.special import OomScores
 
 MB = 1 << 20
 
@@ -53,24 +53,6 @@ IGNORE_WARNINGS = text(
     "",
     "Warnings that should not prevent start-up.",
     ignored="system warnings never prevent start-up",
-)
-DISABLE_THP = yes_no(
-    "disable-thp", True, "Turn off huge pages.", mutable=False, ignored="left to the operating system"
-)
-OOM_SCORE_ADJ = choice(
-    "oom-score-adj",
-    ("no", "yes", "relative", "absolute"),
-    "no",
-    "Adjust the score of the out-of-memory killer.",
-    synonyms={"relative": "yes"},
-    ignored=_SERVICE_MANAGER,
-)
-OOM_SCORE_ADJ_VALUES = special(
-    "oom-score-adj-values",
-    OomScores(),
-    (0, 200, 800),
-    "Scores of primary, replica and children.",
-    ignored=_SERVICE_MANAGER,
 )
 SERVER_CPULIST = optional(
     "server_cpulist", "CPUs of the server.", alias="server-cpulist", mutable=False, ignored=_SERVICE_MANAGER

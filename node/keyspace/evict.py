@@ -1,7 +1,7 @@
 """Chooses which key to evict when memory is full.
 
-Each of the eight values of maxmemory-policy is a set of keys (all, or those with a deadline) and an order:
-least recently used (lru), least frequently used (lfu), nearest deadline (ttl), or random.
+Each evicting value of maxmemory-policy is a set of keys (all, or those with a deadline) and an order:
+least recently used (lru) or modified (lrm), least frequently used (lfu), nearest deadline (ttl), or random.
 
 An exact order by use would have to be updated on every access, so it is approximated as in Redis. A few keys
 are sampled at random, and the best of them enter an ordered pool of sixteen. The pool's best key is evicted,
@@ -48,7 +48,7 @@ Victim = tuple[Database, bytes]
 
 
 class Choice(NamedTuple):
-    """A policy: which keys, and `order`, one of lru, lfu, ttl, random."""
+    """A policy: which keys, and `order`, one of lru, lrm, lfu, ttl, random."""
 
     volatile: bool
     order: str

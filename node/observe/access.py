@@ -1,9 +1,12 @@
-"""Records when or how often keys are used, for OBJECT IDLETIME, OBJECT FREQ and LRU and LFU eviction.
+"""Records when or how often keys are used, for OBJECT IDLETIME, OBJECT FREQ and eviction.
 
 Usage is recorded only when needed: under an LRU or LFU policy, and from the first OBJECT IDLETIME on. Until
 then commands are not slowed. Wrappers around the commands that use keys do the recording; they are installed
 when it starts and removed when it ends. The compiled data plane bypasses the wrappers and records usage
 itself for the commands that have one (`Command.noting`).
+
+Under an LRM policy (least recently modified) only changes count as use, and OBJECT IDLETIME is the time since
+the last one. No command is wrapped then: a watcher of changes does the recording.
 
 `node.compiled.use_clock` defines the format of a usage note, which is stored in the key's record.
 
@@ -20,6 +23,7 @@ from node.base.clock import Clock
 from node.compiled.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
+from node.keyspace.changes import Change, EventClass
 from node.keyspace.database import Database
 from node.registry.registry import Command, Runner, Table
 from node.session.call import Call
@@ -35,16 +39,27 @@ _NO_USE = frozenset(
 
 
 _TO_ANOTHER_DATABASE = frozenset((b"COPY", b"MOVE"))
+_OBSERVED = {"lfu": FREQUENCIES, "lru": TIMES, "lrm": TIMES}
+_NO_MODIFICATION = frozenset(
+    (
+        EventClass.DATABASE, EventClass.MISSED, EventClass.EXPIRED, EventClass.EVICTED,
+        EventClass.NEW, EventClass.OVERWRITTEN, EventClass.TYPE_CHANGED,  # these accompany another change
+    )
+)  # fmt: skip
+
+Watcher = Callable[[list[Change]], None]
 
 
 class Accesses:
-    """Records key usage for one node. `bind` must give it the command table before any other call."""
+    """Records key usage for one node. `bind` must be called before anything else."""
 
     def __init__(self, config: Config, clock: Clock, uses: UseClock) -> None:
         self._config = config
         self._clock = clock
         self._unwrapped: list[tuple[Command, Runner]] = []
         self._table: Table | None = None
+        self._databases: list[Database] = []
+        self._watchers: list[Watcher] = []
         self.uses = uses
         clock.on_step.append(follow_step)
         uses.on_asked = partial(self._observe, TIMES)
@@ -57,34 +72,41 @@ class Accesses:
         """The timestamp for notes made now."""
         return self._clock.now_ms
 
-    def bind(self, table: Table) -> None:
-        self._table = table
+    def bind(self, table: Table, databases: list[Database], watchers: list[Watcher]) -> None:
+        """`watchers` is the list of server/propagation.py."""
+        self._table, self._databases, self._watchers = table, databases, watchers
         self._follow_policy(self._config[MAXMEMORY_POLICY])
 
     def _follow_pace(self) -> None:
         self.uses.set_pace(self._config[LFU_LOG_FACTOR], self._config[LFU_DECAY_TIME])
 
     def _follow_policy(self, policy: str) -> None:
-        if policy.endswith("lfu"):
-            self._observe(FREQUENCIES)
-        elif policy.endswith("lru"):
-            self._observe(TIMES)
-        else:
-            self._observe(NOTHING)
+        if self._modified in self._watchers:
+            self._watchers.remove(self._modified)
+        if policy.endswith("lrm"):
+            self._watchers.append(self._modified)
+        self._observe(_OBSERVED.get(policy[-3:], NOTHING))
 
     def _observe(self, observed: int) -> None:
-        if observed == self.uses.observed:
-            return
         assert self._table is not None, "bind comes first"
-        self.uses.observe(observed, self.now_ms)
+        if observed != self.uses.observed:
+            self.uses.observe(observed, self.now_ms)
+        elif observed == NOTHING:
+            return
         self.wrap_all(self._table)
+
+    def _modified(self, changes: list[Change]) -> None:
+        note = self.uses.made(self.now_ms)
+        for kind, event, key, index in changes:
+            if kind not in _NO_MODIFICATION and event != b"restore":  # RESTORE sets the time itself
+                self._databases[index].set_note(key, key_slot(key), note)
 
     def wrap_all(self, table: Table) -> None:
         """Call again when the set of commands changes."""
         for command, run in self._unwrapped:
             command.run, command.noting = run, None
         self._unwrapped = []
-        noting = self.uses.observed != NOTHING
+        noting = self.uses.observed != NOTHING and self._modified not in self._watchers
         for command in table.walk():
             if noting and command.has_keys and command.name not in _NO_USE:
                 self._unwrapped.append((command, command.run))
@@ -153,6 +175,6 @@ class Accesses:
         uses, now_ms, policy = self.uses, self.now_ms, self._config[MAXMEMORY_POLICY]
         if policy.endswith("lfu"):
             return lambda note: (None, uses.frequency(note, now_ms))
-        if policy.endswith("lru"):
+        if policy.endswith(("lru", "lrm")):
             return lambda note: (uses.idle_ms(note, now_ms) // 1000, None)
         return None

@@ -1,4 +1,4 @@
-"""The log of a node, in Redis's line format: `pid:role date time level message`.
+"""The log of a node, in Redis's line format (`pid:role date time level message`) or Valkey's logfmt or JSON.
 
 Levels, from the lowest: debug (.), verbose (-), notice (*), warning (#); `nothing` logs none of them. The
 file is reopened for each line, so that it can be rotated by renaming it. Settings follow the directives
@@ -7,6 +7,7 @@ loglevel, logfile, log-format, log-timestamp-format and syslog-*.
 
 from __future__ import annotations
 
+import json
 import os
 import syslog
 import time
@@ -26,8 +27,8 @@ from node.config.table import (
 LEVELS = ("debug", "verbose", "notice", "warning", "nothing")
 _DEBUG, _VERBOSE, _NOTICE, _WARNING = range(4)
 _MARKS = ".-*#"
-_LOGFMT_LEVELS = ("debug", "info", "notice", "warning")
-_LOGFMT_ROLES = {"M": "primary", "S": "replica", "C": "RDB/AOF", "X": "sentinel"}
+_LEVEL_NAMES = ("debug", "info", "notice", "warning")
+_ROLE_NAMES = {"M": "primary", "S": "replica", "C": "RDB/AOF", "X": "sentinel"}
 _LOGFMT_UNSAFE = str.maketrans({'"': "'", "\n": " ", "\r": " "})
 _SYSLOG_LEVELS = (syslog.LOG_DEBUG, syslog.LOG_INFO, syslog.LOG_NOTICE, syslog.LOG_WARNING)
 
@@ -112,9 +113,18 @@ class Log:
         stamp = self._timestamp(self._now())
         if self.format == "logfmt":
             self._write(
-                f'pid={pid} role={_LOGFMT_ROLES[role]} timestamp="{stamp}" level={_LOGFMT_LEVELS[level]} '
+                f'pid={pid} role={_ROLE_NAMES[role]} timestamp="{stamp}" level={_LEVEL_NAMES[level]} '
                 f'message="{message.translate(_LOGFMT_UNSAFE)}"\n'
             )
+        elif self.format == "json":
+            fields = {
+                "pid": pid,
+                "role": _ROLE_NAMES[role],
+                "timestamp": stamp,
+                "level": _LEVEL_NAMES[level],
+                "message": message,
+            }
+            self._write(json.dumps(fields, separators=(",", ":")) + "\n")
         else:
             self._write(f"{pid}:{role} {stamp} {_MARKS[level]} {message}\n")
         if self.to_syslog:

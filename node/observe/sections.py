@@ -111,6 +111,7 @@ def _server(config: Config, identity: Identity) -> Sources:
         "configured_hz": config.source(directives.HZ),
         "executable": sys.executable,
         "config_file": Of(config, "path"),
+        "directives_without_effect": lambda: ",".join(sorted(config.without_effect)),
         "availability_zone": config.source(directives.AVAILABILITY_ZONE),
     }
 

@@ -1,8 +1,8 @@
 """What each slot costs: commands, their time, and the bytes of requests and replies.
 
-Counted only while cluster-slot-stats-enabled is yes. Then the dispatcher's fast path is off and the full path
-runs commands through `counted`; otherwise this module costs nothing. A transaction counts as one command,
-including all its work. A blocking command is counted when it is issued, not when it is served.
+Counted only while cluster-slot-stats-enabled includes cpu or net. Then the dispatcher's fast path is off and
+the full path runs commands through `counted`; otherwise this module costs nothing. A transaction counts as
+one command, including all its work. A blocking command is counted when it is issued, not when it is served.
 
 Source: https://valkey.io/commands/cluster-slot-stats/; `operations` is our own.
 """
@@ -21,7 +21,13 @@ from node.session.session import Session
 Run = Callable[[Session, Command, list[bytes]], bytes | None]
 """Runs a command that has passed the gates; returns None if the reply comes later."""
 
-COUNTED = ("cpu-usec", "network-bytes-in", "network-bytes-out", "operations")
+COUNTED = {
+    "cpu-usec": {"cpu"},
+    "network-bytes-in": {"net"},
+    "network-bytes-out": {"net"},
+    "operations": {"cpu", "net"},
+}
+"""The metrics, each with the values of cluster-slot-stats-enabled that turn it on."""
 
 _MULTI_BYTES = 15
 
@@ -33,13 +39,16 @@ class SlotCounters:
         self._now_ns = now_ns
         self.totals: dict[str, array[int]] | None = None
 
-    def enable(self, enabled: bool) -> None:
-        """Counting starts from 0."""
-        self.totals = {name: array("Q", bytes(8 * SLOT_COUNT)) for name in COUNTED} if enabled else None
+    def enable(self, wanted: frozenset[str]) -> None:
+        """Applies cluster-slot-stats-enabled. A metric that was off starts from 0."""
+        old = self.totals or {}
+        names = [name for name, values in COUNTED.items() if values & wanted]
+        self.totals = {name: old.get(name) or _zeros() for name in names} or None
 
     def reset(self) -> None:
         """CONFIG RESETSTAT."""
-        self.enable(self.totals is not None)
+        if self.totals is not None:
+            self.totals = {name: _zeros() for name in self.totals}
 
     def forget(self, served: Callable[[int], bool]) -> None:
         """Zeroes the counters of slots that have moved away, so that they start afresh if they return."""
@@ -58,14 +67,19 @@ class SlotCounters:
                 return run(session, command, argv)
             start_ns = self._now_ns()
             reply = run(session, command, argv)
-            totals["cpu-usec"][slot] += (self._now_ns() - start_ns) // 1000
+            if "cpu-usec" in totals:
+                totals["cpu-usec"][slot] += (self._now_ns() - start_ns) // 1000
             totals["operations"][slot] += 1
-            if session.blocked is None:
-                totals["network-bytes-in"][slot] += received
-            totals["network-bytes-out"][slot] += len(reply or b"")
+            if "network-bytes-in" in totals:
+                totals["network-bytes-in"][slot] += received if session.blocked is None else 0
+                totals["network-bytes-out"][slot] += len(reply or b"")
             return reply
 
         return run_counted
+
+
+def _zeros() -> array[int]:
+    return array("Q", bytes(8 * SLOT_COUNT))
 
 
 def _subject(session: Session, command: Command, argv: list[bytes]) -> tuple[int | None, int]:

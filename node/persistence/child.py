@@ -136,6 +136,7 @@ class Forks:
         self.total = 0
         self.latest_us = 0
         self.on_fork: list[Callable[[float], None]] = []  # called with each fork's duration in milliseconds
+        self.in_child: list[Callable[[], None]] = []  # called first in each child; they must not raise
 
     def info(self) -> Sources:
         """Fields of INFO stats."""
@@ -158,6 +159,9 @@ class Forks:
             self.latest_us = int((time.monotonic() - start_s) * 1e6)
             for hear in self.on_fork:
                 hear(self.latest_us / 1000)
+        else:
+            for prepare in self.in_child:
+                prepare()
         return pid
 
     def start(self, kind: str, work: Callable[[Reporter], None]) -> Child:

@@ -1,19 +1,21 @@
 """The replica's side of a full sync, up to the point where the new data is completely loaded.
 
-repl-diskless-load selects one of three methods:
+repl-diskless-load selects one of four methods:
 
     swapdb         load from the socket while the old data is served: memory for both (INFO: async_loading)
     on-empty-db    load from the socket if there is no old data, else as `disabled`
+    flushdb        drop the old data when the transfer starts, and load from the socket. Clients get LOADING
+                   meanwhile. Valkey calls it flush-before-load
     disabled       write to disk first; once the file is complete and its checksum right, drop the old data
                    and load the file. Clients get LOADING meanwhile
 
 If the primary may have lost its data (`node.replication.data_loss`), `swapdb` is used: the old data must stay
 until that is known.
 
-So with every method, the old data survives a link that breaks during the transfer, or a primary that sends
-garbage. If the primary's stream could not be followed, its snapshot may be unreadable too; then the file gets
-a trial load before the old data is dropped. Loading a file may take long, so the replica sends empty lines to
-the primary meanwhile, as a keep-alive.
+With every method but `flushdb`, the old data survives a link that breaks during the transfer, or a primary
+that sends garbage. If the primary's stream could not be followed, its snapshot may be unreadable too; then
+`flushdb` acts as `disabled`, and the file gets a trial load before the old data is dropped. Loading a file
+may take long, so the replica sends empty lines to the primary meanwhile, as a keep-alive.
 
 During `swapdb`, redis-server serves the old data only if it has the same history. Here it is always served,
 as it is during the transfer with `disabled`.
@@ -49,6 +51,7 @@ class Way(Enum):
 
     BESIDE = "into memory, the old data are served"
     EMPTY = "into memory, there is nothing to serve"
+    FLUSH = "into memory, in the place of the old data"
     DISK = "to disk, and then into memory, in the place of the old data"
 
 
@@ -57,6 +60,8 @@ def way_of(config: Config, held_keys: int, *, careful: bool) -> Way:
     mode = config[directives.REPL_DISKLESS_LOAD]
     if mode == "swapdb" or careful:
         return Way.BESIDE
+    if mode in ("flushdb", "flush-before-load"):
+        return Way.FLUSH
     return Way.EMPTY if mode == "on-empty-db" and not held_keys else Way.DISK
 
 
@@ -85,7 +90,7 @@ class FullSync:
         self._connection = connection
         self._give_up = give_up
         self._spool: Spool | None = None
-        self._way = way
+        self._way = Way.DISK if rehearses and way is Way.FLUSH else way
         self._rehearses = rehearses
         self.receiver = Receiver(self._counted(read), connection, self._open, log)
 
@@ -109,6 +114,9 @@ class FullSync:
     def _open(self, length: int, has_mark: bool) -> Sink:
         if self._way is not Way.DISK:
             self._loading.begin(length, beside=self._way is Way.BESIDE)
+            if self._way is Way.FLUSH:
+                self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
+                self._give_up()
             return self._loader
         self._spool = Spool(self._config[directives.DIR], has_mark=has_mark)
         return self._spool

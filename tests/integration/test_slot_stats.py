@@ -119,3 +119,22 @@ def test_order(client: Any) -> None:
 )
 def test_errors(client: Any, words: tuple[str | int, ...], text: str) -> None:
     assert str(client.call("CLUSTER", "SLOT-STATS", *words)) == text
+
+
+@pytest.mark.parametrize(
+    ("value", "shown", "counted"),
+    [
+        ("cpu", b"cpu", [b"cpu-usec", b"operations"]),
+        ("mem NET", b"net mem", [b"network-bytes-in", b"network-bytes-out", b"operations"]),
+        ("mem", b"mem", []),
+        ("cpu net mem", b"yes", COUNTED),
+        ("no", b"no", []),
+    ],
+)
+def test_metrics_are_chosen_one_by_one(client: Any, value: str, shown: bytes, counted: list[bytes]) -> None:
+    assert client.call("CONFIG", "SET", "cluster-slot-stats-enabled", value) == b"OK"
+    assert client.call("CONFIG", "GET", "cluster-slot-stats-enabled")[1] == shown
+    client.call("SET", "{a}", "v")
+    found = _stats(client, A)
+    assert list(found) == [b"key-count", *counted, b"memory-bytes"]
+    assert all(found[name] for name in counted if name != b"cpu-usec")

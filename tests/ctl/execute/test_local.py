@@ -91,6 +91,9 @@ def test_a_server_that_is_not_installed() -> None:
         local.server_command("no-such-server --flag")
 
 
+JSON_LINE = '{"pid":%d,"role":"primary","timestamp":"1795242588023","level":"warning","message":"%s"}\n'
+
+
 @pytest.mark.parametrize(
     ("text", "said"),
     [
@@ -100,6 +103,12 @@ def test_a_server_that_is_not_installed() -> None:
             "Failed listening on port 7000",
         ),
         ("11:M 21 Nov 2026 06:29:48.023 # Redis is now ready to exit, bye bye...\n", "it has logged nothing"),
+        ("12:M 1795242588023 # Failed: a - b\n", "Failed: a - b"),
+        ('pid=12 role=primary timestamp="1795242588023" level=warning message="Failed"\n', "Failed"),
+        (JSON_LINE % (12, 'Failed on \\"a\\"'), 'Failed on "a"'),
+        (JSON_LINE % (11, "bye"), "it has logged nothing"),
+        (JSON_LINE % (12, "Bad checksum") + JSON_LINE % (12, "Fatal error loading the DB"), "Bad checksum"),
+        ('{"pid":12,"role":"pri', '{"pid":12,"role":"pri'),
         (">>> 'nope 3'\nBad directive\n", "'nope 3': Bad directive"),
         ("Traceback:\nImportError: no x\n", "ImportError: no x"),
     ],

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from datetime import datetime
+from pathlib import Path
 
 import pytest
 
 from ctl.plan.drill_outage import Outage
 from ctl.plan.drill_timeline import Mark, condensed, mark_of, marks_of, milestones, write_marks
 from ctl.plan.watch import Happening
+from node.config.table import LOG_FORMAT, LOG_TIMESTAMP_FORMAT
+from node.observe.log import Log
 
 A, B = "a" * 40, "b" * 40
 NAMES = {A: "127.0.0.1:7000", B: "127.0.0.1:7001"}
@@ -101,3 +104,14 @@ def test_polling_tells_the_same_kinds_as_logs() -> None:
 def test_what_a_node_repeats_is_told_once() -> None:
     marks = [Mark(2, "a", "unable", "waiting"), Mark(1, "a", "unable", "waiting"), Mark(3, "b", "vote", "x")]
     assert [mark.at_ms for mark in condensed(marks)] == [1, 3]
+
+
+@pytest.mark.parametrize("timestamp_format", LOG_TIMESTAMP_FORMAT.kind.words)
+@pytest.mark.parametrize("line_format", LOG_FORMAT.kind.words)
+def test_every_format_of_the_log_is_read(tmp_path: Path, line_format: str, timestamp_format: str) -> None:
+    log = Log(path=str(tmp_path / "log"), now=lambda: FAULT_AT_S + 1.5)
+    log.format, log.timestamp_format = line_format, timestamp_format
+    log.notice("Failover election won: I'm the new master.")
+    [mark] = marks_of((tmp_path / "log").read_text().splitlines(), "n", NAMES, FAULT_AT_S)
+    assert (mark.kind, mark.text) == ("promoted", "Failover election won: I'm the new master")
+    assert mark.at_ms == pytest.approx(1500, abs=1.5)

@@ -49,7 +49,7 @@ databases 3 foo 1 | foo 1 databases 3 | timeout 5 maxmemory abc | timeout 6 maxm
 slave-priority 3 replica-priority 4 | slave-priority 7 | maxmemory -1 | maxmemory 1k | maxmemory 2KB
 maxmemory 3m | maxmemory 1b | maxmemory 1 mb | maxmemory 1t | maxmemory-clients 101%
 maxmemory-clients 5% | maxmemory-clients x | maxmemory-clients 10mb | maxmemory-clients -1%
-appendonly maybe | maxmemory-policy foo | maxmemory-policy ALLKEYS-LRU | dbfilename a/b | dbfilename x.rdb
+appendonly maybe | appendfsync foo | maxmemory-policy ALLKEYS-LRU | dbfilename a/b | dbfilename x.rdb
 dir /nonexistent | dir /etc/passwd | save xx | save | save 900_1 | save 900_1_300 | save 0_1 | save 900_-1
 save 1_1__2_2 | notify-keyspace-events AKEm | notify-keyspace-events Kg$lshzxet
 notify-keyspace-events gnE | notify-keyspace-events | client-output-buffer-limit x
@@ -68,12 +68,13 @@ list-max-listpack-size -2147483649 | unixsocketperm 99 | port 99999 | replicaof 
 syslog-enabled yes | slowlog-log-slower-than -2 | slowlog-log-slower-than -1 | tracking-table-max-keys -1
 appendfilename x | cluster-node-timeout 1 | cluster-node-timeout x | lua-time-limit 7
 busy-reply-threshold 8 | requirepass | masteruser a | set-proc-title no | sanitize-dump-payload Clients
-enable-debug-command yes | repl-diskless-load x | acl-pubsub-default allchannels | aclfile x
+enable-debug-command yes | loglevel NOTICE | acl-pubsub-default allchannels | aclfile x
 """
 
 
 def test_settings_are_answered_as_by_redis_server(start_redis: Callable[..., Any]) -> None:
     config = Config()
+    config.warn = print
     server = start_redis("--enable-protected-configs", "yes")
     config.store(SAVE, ())  # as start_redis has them
     config.store(PORT, server.port)
@@ -201,6 +202,7 @@ def test_a_file_given_again_is_read_again() -> None:
 
 def test_typed_values() -> None:
     config = Config()
+    config.warn = print
     config.set_many(
         [(b"maxmemory-clients", b"5%"), (b"hz", b"1000"), (b"notify-keyspace-events", b"VAKcn")],
         is_loading=False,

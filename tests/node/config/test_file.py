@@ -204,10 +204,10 @@ def test_the_port_of_the_bus_must_exist() -> None:
 
 @pytest.mark.parametrize("shipped", ["redis-8.8.conf", "valkey-9.1.conf"])
 def test_the_configuration_that_the_newest_ship_is_taken(shipped: str) -> None:
-    """Their lines without the comments. No value of them asks for what is not served."""
+    """Their lines without the comments. Only one value asks for something that we do not do."""
     text = (Path(__file__).parent / "data" / shipped).read_bytes()
     config = config_of(text)
-    assert config.unserved() == []
+    assert list(config.without_effect) == (["replica-lazy-flush"] if "redis" in shipped else [])
     assert len(text.splitlines()) > 65
 
 

@@ -114,23 +114,23 @@ def test_a_directive_is_heeded_or_says_why_not(directive: Directive[object]) -> 
 def test_what_comes_later_is_told_to_whoever_asks_for_it() -> None:
     config = Config()
     told: list[str] = []
-    config.notice = told.append
-    assert config.unserved() == []
+    config.warn = told.append
+    assert not config.without_effect
     config.set_many([(b"tls-session-cache-size", b"2"), (b"timeout", b"1")], is_loading=False)
     assert told == [
         "Directive tls-session-cache-size is accepted but not supported yet: "
         "Python's ssl module leaves it to OpenSSL"
     ]
-    assert config.unserved() == [table.TLS_SESSION_CACHE_SIZE]
+    assert list(config.without_effect) == ["tls-session-cache-size"]
 
 
 def test_to_do_without_is_no_demand() -> None:
     """`save ""` turns off what there is none of."""
     config = Config()
     told: list[str] = []
-    config.notice = told.append
+    config.warn = told.append
     config.set_many(
         [(b"save", b""), (b"latency-tracking", b"no"), (b"slowlog-max-len", b"0")], is_loading=False
     )
     assert told == []
-    assert config.unserved() == []
+    assert not config.without_effect

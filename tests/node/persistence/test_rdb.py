@@ -174,8 +174,8 @@ def test_uses_of_keys_are_told(filled: list[Database], policy: str) -> None:
     config, clock, databases = Config(), Clock(), make_databases()
     config.store(MAXMEMORY_POLICY, policy)
     here, there = (Accesses(config, clock, UseClock(random.Random(1))) for _ in range(2))
-    here.bind(Table({}, by_slot=False))
-    there.bind(Table({}, by_slot=False))
+    here.bind(Table({}, by_slot=False), [], [])
+    there.bind(Table({}, by_slot=False), [], [])
     keys = list(contents(filled))
     for number, (index, key) in enumerate(keys):
         here.restore(filled[index], key, number * 100, number % 256)

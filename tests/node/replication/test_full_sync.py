@@ -44,7 +44,7 @@ async def test_introduces_itself(node: Node, primary: Any) -> None:
 
 @pytest.mark.parametrize("marked", [False, True])
 @pytest.mark.parametrize("piece", [1, 7, 100_000])
-@pytest.mark.parametrize("way", ["disabled", "on-empty-db", "swapdb"])
+@pytest.mark.parametrize("way", ["disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"])
 async def test_loads_a_snapshot_however_it_is_cut(
     node: Node, primary: Any, marked: bool, piece: int, way: str, snapshot_of: Any, stored: Any
 ) -> None:
@@ -188,6 +188,30 @@ async def test_old_data_are_served_beside_the_new(
     await conversation.acknowledged()
     assert "async_loading:0" in client.call("INFO", "persistence").decode()
     assert client.call("REPLICAOF", "h", 1) == b"OK"
+
+
+@pytest.mark.parametrize("way", [b"flushdb", b"flush-before-load"])
+async def test_flushing_first_drops_the_old_data_when_the_transfer_starts(
+    node: Node, primary: Any, client: Any, snapshot_of: Any, way: bytes
+) -> None:
+    assert client.call("CONFIG", "SET", "repl-diskless-load", way) == b"OK"
+    client.call("SET", "old", "data")
+    node.replication.follow("p", 1)
+    conversation = await primary.accept()
+    await conversation.greet()
+    snapshot = snapshot_of({b"new": b"data"})
+    await conversation.say(b"+FULLRESYNC %b 5\r\n" % REPLID)
+    await trio.testing.wait_all_tasks_blocked()
+    assert client.call("GET", "old") == b"data"
+    await conversation.say(b"$%d\r\n" % len(snapshot) + snapshot[:-3])
+    await trio.testing.wait_all_tasks_blocked()
+    assert client.error("GET", "old").startswith("LOADING")
+    await conversation.close()
+    again = await primary.accept()
+    assert client.call("DBSIZE") == 0
+    assert not node.replication.has_data(), "it must not win an election"
+    await again.full_sync(snapshot)
+    assert client.call("KEYS", "*") == [b"new"]
 
 
 async def test_libraries_of_the_primary_are_handed_on(node: Node, primary: Any) -> None:

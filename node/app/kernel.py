@@ -1,0 +1,80 @@
+"""What the node asks of the kernel for its process: no huge pages, and a score for the out-of-memory killer.
+
+Source: redis.conf on disable-thp and oom-score-adj; prctl(2); proc(5), oom_score_adj.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from node.app.parts import Parts
+from node.config.config import Config
+from node.config.directive import ConfigError
+from node.config.table import DISABLE_THP, OOM_SCORE_ADJ, OOM_SCORE_ADJ_VALUES
+from node.observe.log import Log
+
+_PR_SET_THP_DISABLE = 41
+_SCORE_FILE = Path("/proc/self/oom_score_adj")
+_SCORE_MAX = 1000
+
+
+def configure_kernel(parts: Parts) -> None:
+    """Applies the directives now, and the score again whenever they or the node's role change."""
+    config, log = parts.config, parts.log
+    if config[DISABLE_THP]:
+        _disable_huge_pages(log)
+    score = OomScore(config, log, parts.is_replica)
+    score.follow_role()
+    config.on_change_of((OOM_SCORE_ADJ, OOM_SCORE_ADJ_VALUES), score.follow_directives)
+    parts.replication.on_role_change.append(score.follow_role)
+    parts.forks.in_child.append(score.become_child)
+
+
+def _disable_huge_pages(log: Log) -> None:
+    """While a child saves, the first write to a huge page would copy all of it. Children inherit this."""
+    arguments = map(ctypes.c_ulong, (1, 0, 0, 0))
+    if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_THP_DISABLE, *arguments):
+        log.warning(f"Unable to disable transparent huge pages: {os.strerror(ctypes.get_errno())}")
+
+
+class OomScore:
+    """Keeps oom_score_adj at the value for a primary, a replica or a child.
+
+    Relative values are added to the score that the process had before; `oom-score-adj no` restores it.
+    """
+
+    def __init__(self, config: Config, log: Log, is_replica: Callable[[], bool]) -> None:
+        self._config = config
+        self._log = log
+        self._is_replica = is_replica
+        self._original: int | None = None  # None while the score is not ours
+
+    def follow_directives(self) -> None:
+        """Raises ConfigError if the kernel refuses, as it does a lower score without privileges."""
+        primary, replica, _ = self._config[OOM_SCORE_ADJ_VALUES]
+        self._apply(replica if self._is_replica() else primary)
+
+    def follow_role(self) -> None:
+        with suppress(ConfigError):  # already logged
+            self.follow_directives()
+
+    def become_child(self) -> None:
+        with suppress(ConfigError):  # already logged
+            self._apply(self._config[OOM_SCORE_ADJ_VALUES][2])
+
+    def _apply(self, value: int) -> None:
+        mode = self._config[OOM_SCORE_ADJ]
+        if mode == "no" and self._original is None:
+            return
+        try:
+            original = int(_SCORE_FILE.read_text()) if self._original is None else self._original
+            score = {"no": original, "yes": original + value, "absolute": value}[mode]
+            _SCORE_FILE.write_text(str(min(max(score, -_SCORE_MAX), _SCORE_MAX)))
+        except OSError as failed:
+            self._log.warning(f"Unable to write oom_score_adj: {failed.strerror}")
+            raise ConfigError("Failed to set current oom_score_adj. Check server logs.") from failed
+        self._original = None if mode == "no" else original
