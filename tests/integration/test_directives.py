@@ -13,7 +13,8 @@ import pytest
 import redis
 
 from node.config.directive import ConfigError
-from node.config.kinds import Text
+from node.config.kinds import Choice, Secret, Text, YesNo
+from node.config.special import Addresses
 from node.config.table import BY_NAME
 from programs import program
 from waiting import wait_until
@@ -31,23 +32,23 @@ def _offered(refusal: str) -> list[str]:
         return listed[1].split(", ")
     if letters := re.search(r"Use '(.*)'", refusal):
         return list(letters[1])
-    return ["yes", "no"] if "'yes' or 'no'" in refusal else ["1mb"] if "memory" in refusal else []
+    return ["yes", "no"] if "'yes' or 'no'" in refusal else ["1mb"] if "must be a memory" in refusal else []
 
 
 def _refusals(server: str, port: int, names: set[str]) -> Iterator[tuple[str, str]]:
     """What the peer says to a meaningless value, for each directive that is not free text."""
     with redis.Redis("127.0.0.1", port) as peer:
         for name in sorted(names):
-            if isinstance(BY_NAME[name.encode()].kind, Text) or name in ("bind", "dir", "requirepass"):
+            kind = BY_NAME[name.encode()].kind
+            if isinstance(kind, Text | Secret | Addresses):
                 continue
             try:
                 peer.config_set(name, "?")
             except redis.ResponseError as error:
                 refusal = str(error).rpartition(" - ")[2]
-                if refusal.startswith("can't set") and not hasattr(BY_NAME[name.encode()].kind, "low"):
+                if refusal.startswith("can't set") and isinstance(kind, Choice | YesNo):  # only at start-up
                     command = [program(server), "--port", "0", f"--{name}", "?"]
-                    if not BY_NAME[name.encode()].kind.multi_arg:
-                        refusal = subprocess.run(command, capture_output=True, text=True, check=False).stderr
+                    refusal = subprocess.run(command, capture_output=True, text=True, check=False).stderr
                 yield name, refusal
 
 
@@ -220,6 +221,5 @@ def test_a_child_gets_its_own_oom_score(shoal_node):
     debugged = node.connect()  # a forked debugging session is a child that waits
     debugged.call("SCRIPT", "DEBUG", "YES")
     debugged.call("EVAL", "return 1", 0)
-    tasks = Path(f"/proc/{pid}/task").iterdir()
-    [child] = [child for task in tasks for child in (task / "children").read_text().split()]
+    [child] = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     assert (_score(pid), _score(child)) == (_score("self"), min(_score("self") + 7, 1000))
