@@ -64,17 +64,17 @@ cdef bint _deadline(
     return True
 
 
-cdef int _fields(Request request, int word, const char* not_positive) noexcept nogil:
-    """Parses FIELDS and the count at argument `word`; returns the first field's index, 0 if refused."""
+cdef int _fields(Request request) noexcept nogil:
+    """Parses FIELDS and the count right after the key; returns the first field's index, 0 if refused."""
     cdef int64_t count
-    if not request.is_word(word, b"fields"):
+    if not request.is_word(2, b"fields"):
         request.refuse(b"ERR Mandatory argument FIELDS is missing or not at the right position")
-    elif not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or count < 1:
-        request.refuse(not_positive)
-    elif count != request.count - word - 2:
+    elif not parse_integer(request.words[3], request.sizes[3], &count) or count < 1:
+        request.refuse(b"ERR Number of fields must be a positive integer")
+    elif count != request.count - 4:
         request.refuse(b"ERR The `numfields` parameter must match the number of arguments")
     else:
-        return word + 2
+        return 4
     return 0
 
 
@@ -177,25 +177,52 @@ cdef bint _allows(int condition, int64_t old_ms, int64_t new_ms) noexcept nogil:
     return condition != LT or new_ms < old_ms
 
 
+cdef bint _read_condition_and_fields(Request request, int* condition, int* first, int* end) noexcept nogil:
+    """Parses what follows the time, in any order; the fields are arguments `first` to `end`. False if refused."""
+    cdef int word = 3
+    cdef int64_t count
+    cdef bint has_conflict = False
+    condition[0], first[0] = ANY, 0
+    while word < request.count:
+        if _condition(request, word) != ANY:
+            has_conflict |= condition[0] not in (ANY, _condition(request, word))
+            condition[0] = _condition(request, word)
+            word += 1
+        elif not request.is_word(word, b"fields"):
+            return request.refuse_word(b"ERR unknown argument: ", word, b"")
+        elif first[0]:
+            return request.refuse(b"ERR FIELDS keyword specified multiple times")
+        elif word + 2 >= request.count:
+            return request.refuse(b"ERR FIELDS requires at least numfields and one field argument")
+        elif not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or not 0 < count <= INT32_MAX:
+            return request.refuse(b"ERR Parameter `numFields` should be greater than 0")
+        elif count > request.count - word - 2:
+            return request.refuse(b"ERR wrong number of arguments")
+        else:
+            first[0] = word + 2
+            word = end[0] = first[0] + <int> count
+    if not first[0]:
+        return request.refuse(b"ERR missing FIELDS argument")
+    return request.refuse(b"ERR Multiple condition flags specified") if has_conflict else True
+
+
 cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* invalid) noexcept nogil:
     cdef Key key
     cdef Field field
     cdef Chosen chosen
     cdef int64_t deadline_ms, due_ms
-    cdef int found = find_hash(request, &key, 1), condition, first, word
+    cdef int found = find_hash(request, &key, 1), condition, first, end, word
     cdef bint is_over
     if found == REFUSED or not _deadline(request, 2, unit_ms, from_now, invalid, &deadline_ms):
         return 0
-    condition = _condition(request, 3)
-    first = _fields(request, 3 if condition == ANY else 4, b"ERR Parameter `numFields` should be greater than 0")
-    if not first:
+    if not _read_condition_and_fields(request, &condition, &first, &end):
         return 0
     if found == MISSING:
-        return _reply_each(request, request.count - first, -2)
+        return _reply_each(request, end - first, -2)
     is_over, due_ms = request.is_over(deadline_ms), next_deadline(key.record)
-    _begin(&chosen, request.count - first)
-    request.reply_length(c"*", request.count - first)
-    for word in range(first, request.count):
+    _begin(&chosen, end - first)
+    request.reply_length(c"*", end - first)
+    for word in range(first, end):
         if not find_field(key.record, request.words[word], request.sizes[word], &field):
             request.reply_integer(-2)
         elif not _allows(condition, field.deadline_ms, deadline_ms):
@@ -235,7 +262,7 @@ cdef int hpersist(Request request) noexcept nogil:
     cdef int found = find_hash(request, &key, 1), first, word
     if found == REFUSED:
         return 0
-    first = _fields(request, 2, b"ERR Number of fields must be a positive integer")
+    first = _fields(request)
     if not first:
         return 0
     if found == MISSING:
@@ -269,7 +296,7 @@ cdef int _time_left(Request request, int64_t unit_ms, bint from_now) noexcept no
     cdef int found = read_hash(request, &key, 1, &hidden_ms), first, word
     if found == REFUSED:
         return 0
-    first = _fields(request, 2, b"ERR Number of fields must be a positive integer")
+    first = _fields(request)
     if not first:
         return 0
     if found == MISSING:
@@ -354,16 +381,18 @@ cdef bint _read_options(Request request, int step, const char* invalid, Options*
                 return False
             options.deadlines = GIVEN
         elif request.is_word(word, b"fields"):
+            if options.first:
+                return request.refuse(b"ERR FIELDS keyword specified multiple times")
+            if word + 1 == request.count:
+                return request.refuse(
+                    b"ERR wrong number of arguments for 'hsetex' command" if sets
+                    else b"ERR wrong number of arguments for 'hgetex' command"
+                )
             word += 1
-            if (
-                word == request.count or not parse_integer(request.words[word], request.sizes[word], &count)
-                or not 0 < count <= INT32_MAX
-            ):
+            if not parse_integer(request.words[word], request.sizes[word], &count) or not 0 < count <= INT32_MAX:
                 return request.refuse(b"ERR invalid number of fields")
             if count * step > request.count - word - 1:
                 return request.refuse(b"ERR wrong number of arguments")
-            if options.first:
-                return request.refuse(b"ERR FIELDS keyword specified multiple times")
             options.first, options.count = word + 1, <int> count * step
             word += options.count
         else:
@@ -500,7 +529,7 @@ cdef int hgetdel(Request request) noexcept nogil:
     cdef int found = find_hash(request, &key, 1), first, word
     if found == REFUSED:
         return 0
-    first = _fields(request, 2, b"ERR Number of fields must be a positive integer")
+    first = _fields(request)
     if not first:
         return 0
     if found:
