@@ -162,10 +162,12 @@ cdef class Calls(Commands):
     cdef bint _may_run(self, Native native) except -1:
         if native is None or not takes(native, self.plane.count):
             return False
+        if not self.may_write and native.command.is_propagated:
+            return False
         if native.whole == NULL:
-            if not native.fits_units or (not self.may_write and native.command.is_propagated):
+            if not native.fits_units:
                 return False
-        elif (native.writes and not self.may_write) or not (self.slot == ANY_SLOT or self._has_its_keys(native)):
+        elif not (self.slot == ANY_SLOT or self._has_its_keys(native)):
             return False
         return self.plane.rights is None or may(self.plane, native)
 

@@ -36,6 +36,7 @@ SCRIPTS = {
         EVAL 'redis.setresp(3) return {true,false}' 0
         EVAL 'return redis.pcall("INCR","none","x")' 0
         EVAL_RO 'return redis.call("GET","a")' 0
+        EVAL_RO 'return redis.pcall("PFCOUNT","none")' 0
         """,
     "errors": r"""
         EVAL 'return x' 0
