@@ -34,6 +34,10 @@ from node.engine.values cimport part_due_ms, type_name
 from node.base.free_memory import can_allocate
 
 
+cdef extern from "<string.h>" nogil:
+    size_t strnlen(const char* text, size_t most)
+
+
 cdef enum:
     FIRST_OUT_BYTES = 16384
     REPLY_COPIES = 3  # on its way to the socket
@@ -349,19 +353,21 @@ cdef class Request:
         return 0
 
     cdef int refuse_word(self, const char* before, int word, const char* after) noexcept nogil:
-        """Like `refuse`, with argument `word` in the message. Its control characters become spaces."""
+        """Like `refuse`, with argument `word` in the message, as `refuse_on` writes it."""
         if not self.refusal.size:
             self.refuse(before)
             self.refuse_on(word, after)
         return 0
 
     cdef int refuse_on(self, int word, const char* after) noexcept nogil:
-        """Appends argument `word` and then `after` to the error message."""
-        cdef size_t at
-        cdef char* out = reserve_in(&self.refusal, self.sizes[word])
-        for at in range(self.sizes[word]):
-            out[at] = c" " if 0 <= self.words[word][at] < 32 else self.words[word][at]
-        self.refusal.size += self.sizes[word]
+        """Appends argument `word` and then `after` to the error message. As in Redis, the argument ends at a
+        zero byte. Its line breaks become spaces.
+        """
+        cdef size_t at, size = strnlen(self.words[word], self.sizes[word])
+        cdef char* out = reserve_in(&self.refusal, size)
+        for at in range(size):
+            out[at] = c" " if self.words[word][at] in (c"\r", c"\n") else self.words[word][at]
+        self.refusal.size += size
         append(&self.refusal, after, strlen(after))
         return 0
 

@@ -130,6 +130,7 @@ TTL a
 """
 
 EXPIRE = """
+EXPIRE none 10 'a\\tb\\nc\\x00d'
 SET a v
 EXPIRE a 100
 ~ TTL a
