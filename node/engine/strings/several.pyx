@@ -9,7 +9,7 @@ from libc.stdint cimport INT32_MAX, int64_t
 from node.engine.command cimport whole
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport TIMED, deadline_of
-from node.engine.request cimport Key, Request
+from node.engine.request cimport Change, Key, Request
 from node.engine.strings.options cimport (
     KEEPTTL, NONE, NX, Options, read_deadline, read_options, store_expiring, store_string,
 )
@@ -62,11 +62,14 @@ cdef int msetnx(Request request) noexcept nogil:
 cdef void _set_one(Request request, int word, bint keeps, int64_t deadline_ms) noexcept nogil:
     """Sets one key of MSETEX: the one in argument `word`."""
     cdef Key key
+    cdef Change* last
     cdef int64_t kept_ms = 0
     if request.find(&key, word) and keeps and key.record[0] & TIMED:
         kept_ms = deadline_of(key.record)
     if deadline_ms:
         store_expiring(request, &key, word + 1, deadline_ms)
+        last = &request.changes[request.change_count - 2]
+        last[0], last[1] = last[1], last[0]  # unlike SET, Redis's MSETEX notifies `expire` before `set`
         return
     store_string(request, &key, word + 1)
     if kept_ms:
