@@ -87,11 +87,13 @@ class Wire:
     def _receive_more(self) -> None:
         data = self.socket.recv(1 << 17)
         if not data:
-            log = self._log.read_text(errors="replace")[-20_000:]
             raise ConnectionError(
-                f"the server closed the connection after {bytes(self._data[-200:])!r}\n{log}"
+                f"the server closed the connection after {bytes(self._data[-200:])!r}\n{self.log_end()}"
             )
         self._data += data
+
+    def log_end(self) -> str:
+        return self._log.read_text(errors="replace")[-20_000:]
 
     def call(self, *arguments: bytes) -> bytes:
         self.send([list(arguments)])

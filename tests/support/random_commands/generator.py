@@ -9,8 +9,10 @@ from collections.abc import Iterator
 from itertools import accumulate
 
 from random_commands import scripts
+from random_commands.known_differences import commands_left_out, is_known_difference
+from random_commands.preparing import prepared
 from random_commands.settings import THRESHOLDS
-from random_commands.table import FAMILIES, GENERIC, Command, commands
+from random_commands.table import FAMILIES, GENERIC, SERVER, Command, commands
 from random_commands.values import BURSTS, Values, pool
 
 Request = list[bytes]
@@ -21,7 +23,8 @@ with its preparation. After a step the client is in no transaction.
 
 _WEIGHTS = {
     "flushall": 0.02, "flushdb": 0.02, "swapdb": 0.1, "select": 0.1, "move": 0.3, "pfdebug": 0.2,
-    "xgroup|create": 3, "xreadgroup": 4, "xgroup|destroy": 0.2, "object|encoding": 5, "arset": 3,
+    "xgroup|create": 3, "xreadgroup": 4, "xgroup|destroy": 0.2, "object|encoding": 5, "arset": 3, "sort": 5,
+    "sort_ro": 3,
 }  # fmt: skip
 _JUNK = pool("junk", "", b"\x00", "-", "1x")
 
@@ -30,21 +33,27 @@ class Generator:
     """Yields requests without end; each gets one reply, and none blocks for more than a millisecond.
 
     Every key starts with `prefix`, such as a hash tag. If `deterministic`, no effect depends on a clock or on
-    a server's random choice, so two servers stay equal, but for the milliseconds of relative times. Without
-    `with_valkey` there are only requests that Redis 8.8 knows. Requests include SELECT, HELLO, FLUSHALL and
-    CONFIG SET of the thresholds.
+    a server's random choice, so two servers stay equal, but for the milliseconds of relative times. With
+    `for_redis` there are only requests that Redis 8.8 knows and runs alike. Requests include SELECT, HELLO,
+    FLUSHALL and CONFIG SET of the thresholds.
     """
 
     def __init__(
-        self, seed: int, *, prefix: bytes = b"", deterministic: bool = True, with_valkey: bool = True
+        self, seed: int, *, prefix: bytes = b"", deterministic: bool = True, for_redis: bool = False
     ) -> None:
         self._values = values = Values(seed, prefix, deterministic)
-        self._commands = commands(with_valkey)
+        self._for_redis = for_redis
+        self._commands = commands(for_redis)
         rng = values.rng
         first = list(FAMILIES)[seed % len(FAMILIES)]
         self._families = list(dict.fromkeys([first, *rng.sample(list(FAMILIES), rng.choice((0, 1, 3)))]))
         values.families = [family.encode() for family in self._families]
-        self._chosen = [each for each in self._commands.values() if each.group in (*self._families, GENERIC)]
+        groups, left_out = {*self._families, GENERIC}, commands_left_out(values) if for_redis else ()
+        self._chosen = [
+            each for each in self._commands.values() if each.group in groups and each.title not in left_out
+        ]
+        self._server_titles = [title for title, each in self._commands.items() if each.group == SERVER]
+        self._restores = "restore" not in left_out
         self._thresholds = list(accumulate(map(self._weight, self._chosen)))
         self._share_of_bursts = rng.choice((0, 0.003, 0.02))
         self._share_of_settings = rng.choice((0, 0, 0.005))
@@ -61,25 +70,29 @@ class Generator:
 
     def steps(self) -> Iterator[Step]:
         """The same requests, in steps."""
-        values = self._values
         yield scripts.LOADING
         while True:
-            kind = values.random()
-            if kind < self._share_of_settings:
-                name = values.pick(list(THRESHOLDS))
-                yield [[b"CONFIG", b"SET", name, b"%d" % values.pick(THRESHOLDS[name])]]
-            elif kind < 0.007:
-                yield [[b"HELLO", values.pick((b"2", b"3"))]]
-            elif kind < 0.012:
-                yield [scripts.dump_and_restore(values)]
-            elif kind < 0.012 + self._share_of_bursts:
-                yield self._burst()
-            elif kind < 0.95:
-                yield self._anywhere(in_transaction=False)
-            else:
-                queued = [self._anywhere(in_transaction=True) for _ in range(values.below(5))]
-                end = b"DISCARD" if values.random() < 0.05 else b"EXEC"
-                yield [[b"MULTI"], *(request for step in queued for request in step), [end]]
+            if step := self._any_step():
+                yield step
+
+    def _any_step(self) -> Step:
+        values = self._values
+        kind = values.random()
+        if kind < self._share_of_settings:
+            name = values.pick(list(THRESHOLDS))
+            return self._step("config|set", [b"CONFIG", b"SET", name, b"%d" % values.pick(THRESHOLDS[name])])
+        if 0.005 < kind < 0.007:
+            return [[b"HELLO", values.pick((b"2", b"3"))]]
+        if 0.007 < kind < 0.012 and self._restores:
+            return [scripts.dump_and_restore(values)]
+        if 0.012 < kind < 0.012 + self._share_of_bursts:
+            return self._burst()
+        if 0.94 < kind < 0.95:
+            return [[b"COMMAND", b"GETKEYS", *self.request(self._command().title)]]
+        if kind < 0.95:
+            return self._anywhere(in_transaction=False)
+        queued = [request for _ in range(values.below(5)) for request in self._anywhere(in_transaction=True)]
+        return [[b"MULTI"], *queued, [b"DISCARD" if values.random() < 0.05 else b"EXEC"]]
 
     def request(self, title: str, *, may_block: bool = False) -> Request:
         """A well-formed request of one command (`xgroup|create`). With `may_block`, its time-out is long."""
@@ -90,18 +103,38 @@ class Generator:
         command.write_arguments(values, request)
         return request
 
+    def server_request(self, first_client_id: int) -> Request:
+        """A request that is not about data, perhaps malformed. It may get any number of replies, block, or
+        close connections. It may name the clients that follow `first_client_id`.
+        """
+        values = self._values
+        values.first_client_id = first_client_id
+        request = self.request(values.pick(self._server_titles))
+        if values.random() < 0.05:
+            self._damage(request)
+        return request
+
+    def _command(self) -> Command:
+        return self._chosen[bisect(self._thresholds, self._values.random() * self._thresholds[-1])]
+
     def _anywhere(self, in_transaction: bool) -> Step:
         """A request, perhaps malformed or in a script, after what it needs."""
         values = self._values
-        command = self._chosen[bisect(self._thresholds, values.random() * self._thresholds[-1])]
+        command = self._command()
         in_script = values.random() < (0.8 if command.is_blocking and not in_transaction else 0.08)
         request = self.request(command.title, may_block=in_script or in_transaction)
         if values.random() < 0.03 and (values.may_block or not command.is_blocking):
             self._damage(request)
-        step = self._prepared(command.title, request)
-        if in_script:
+        step = self._step(command.title, request)
+        if step and in_script:
             step[-1] = scripts.in_script(values, step[-1])
         return step
+
+    def _step(self, title: str, request: Request) -> Step:
+        """Empty if the request is not to be sent."""
+        if self._for_redis and is_known_difference(title, request):
+            return []
+        return prepared(self._values, title, request)
 
     def _damage(self, request: Request) -> None:
         """No number moves to another position, where it could be a short time or a huge size."""
@@ -114,28 +147,14 @@ class Generator:
         elif len(request) > 2:
             request[2 + values.below(len(request) - 2)] = values.pick(_JUNK)
 
-    def _prepared(self, title: str, request: Request) -> Step:
-        values = self._values
-        if title == "lcs" and len(request) > 2:  # its time is the product of the lengths
-            return [[b"MSET", request[1], values.element()[:70], request[2], values.element()[:70]], request]
-        if not values.deterministic:
-            return [request]
-        if title == "spop" and len(request) == 2:
-            return [[*request, b"1000000"]]
-        if title == "xadd" and b"*" in request:
-            if values.ids_in_future:
-                return [[b"XADD", request[1], values.future_id(), b"a", b"1"], request]
-            request[request.index(b"*")] = values.new_id()
-        return [request]
-
     def _burst(self) -> Step:
         """Pushes a collection over a threshold."""
         values = self._values
         family, size = values.pick(self._families), values.pick(BURSTS)
-        if family in ("stream", "module"):  # their commands add one element
-            title = FAMILIES[family]
-            return [each for _ in range(size // 4) for each in self._prepared(title, self.request(title))]
+        title = FAMILIES[family]
+        if family in ("string", "bitmap", "stream", "module"):  # their commands add one element
+            return [each for _ in range(size // 4) for each in self._step(title, self.request(title))]
         values.start_burst(size)
-        request = self.request(FAMILIES[family])
+        request = self.request(title)
         values.start_burst(0)
         return [request]

@@ -6,11 +6,10 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 
 from node.registry.syntax import Argument
-from random_commands.values import Values
+from random_commands.values import Source, Values
 
 Writer = Callable[[Values, list[bytes]], None]
 """Appends arguments to a request."""
-Source = Callable[[Values], bytes]
 
 _ANNOUNCING = frozenset(("numkeys", "numfields", "numids", "num-vertices", "numranges"))
 """These say how often the next repeatable argument is repeated."""

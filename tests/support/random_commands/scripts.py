@@ -6,29 +6,31 @@ from hashlib import sha1
 
 from random_commands.values import Values
 
-_SCRIPTS = (
+SCRIPTS = (
     b"return redis.call(unpack(ARGV))",
     b"return redis.pcall(unpack(ARGV))",
     b"redis.setresp(3) return redis.pcall(unpack(ARGV))",
     b"#!lua\nreturn redis.pcall(unpack(ARGV))",
 )
-_DIGESTS = tuple(sha1(script).hexdigest().encode() for script in _SCRIPTS)
-_LIBRARY = b"""#!lua name=random
+DIGESTS = tuple(sha1(script).hexdigest().encode() for script in SCRIPTS)
+LIBRARY = b"""#!lua name=random
 local function run(keys, argv) return redis.pcall(unpack(argv)) end
 redis.register_function('run', run)
 redis.register_function{function_name='read', callback=run, flags={'no-writes'}}"""
 _CALLS = (
-    *[(b"EVAL", script) for script in _SCRIPTS] * 2,
-    *[(b"EVALSHA", digest) for digest in _DIGESTS] * 2,
+    *[(b"EVAL", script) for script in SCRIPTS] * 2,
+    *[(b"EVALSHA", digest) for digest in DIGESTS] * 2,
     *[(b"FCALL", b"run")] * 3,
-    (b"EVAL_RO", _SCRIPTS[1]),
-    (b"EVALSHA_RO", _DIGESTS[1]),
+    (b"EVAL_RO", SCRIPTS[1]),
+    (b"EVALSHA_RO", DIGESTS[1]),
     (b"FCALL_RO", b"read"),
 )
 _CALLERS = frozenset(name for name, _ in _CALLS)
 _HEAD = 4
+_REPLY_WITH_MAPS = frozenset(b"ARINFO LCS VINFO XINFO XREAD XREADGROUP".split())
+"""These are not called in RESP3, because Lua's tables have no defined order."""
 
-LOADING = [[b"FUNCTION", b"LOAD", b"REPLACE", _LIBRARY], *([b"SCRIPT", b"LOAD", each] for each in _SCRIPTS)]
+LOADING = [[b"FUNCTION", b"LOAD", b"REPLACE", LIBRARY], *([b"SCRIPT", b"LOAD", each] for each in SCRIPTS)]
 """The requests that EVALSHA and FCALL need first."""
 
 _DUMP_AND_RESTORE = b"""local payload = redis.call('DUMP', KEYS[1])
@@ -36,7 +38,10 @@ return payload and redis.call('RESTORE', KEYS[2], 0, payload, 'REPLACE')"""
 
 
 def in_script(values: Values, request: list[bytes]) -> list[bytes]:
-    return [*values.pick(_CALLS), b"1", values.key(), *request]
+    call = values.pick(_CALLS)
+    if request[0] in _REPLY_WITH_MAPS and call[1] in (SCRIPTS[2], DIGESTS[2]):
+        call = _CALLS[0]
+    return [*call, b"1", values.key(), *request]
 
 
 def dump_and_restore(values: Values) -> list[bytes]:

@@ -25,9 +25,9 @@ THRESHOLDS = {
 """Any combination is valid, in any order."""
 
 
-def directives(seed: int) -> Iterator[tuple[bytes, bytes]]:
-    """A name and a value for every threshold, so that nothing is left of another seed's settings."""
+def directives(seed: int | None) -> Iterator[tuple[bytes, bytes]]:
+    """A name and a value for every threshold, so nothing is left of another seed's; None: the defaults."""
     rng = random.Random(f"directives {seed}")
-    share_of_defaults = rng.choice((0, 0.5, 1))
+    share_of_defaults = 1 if seed is None else rng.choice((0, 0.5, 1))
     for name, values in THRESHOLDS.items():
         yield name, b"%d" % (values[0] if rng.random() < share_of_defaults else rng.choice(values[1:]))

@@ -5,17 +5,8 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 
 from node.registry.syntax import Argument
-from random_commands.grammar import Source
-from random_commands.values import MAX, NOT_INTEGERS, Values, pool
-
-
-def one_of(*usual: object, edges: tuple[object, ...] = ()) -> Source:
-    common, rare = pool(*usual), pool(*edges or usual)
-    return lambda values: values.pick(rare if values.is_edge() else common)
-
-
-def either(*sources: Source) -> Source:
-    return lambda values: values.pick(sources)(values)
+from random_commands import server_commands
+from random_commands.values import FUTURE_ID_MS, MAX, NOT_INTEGERS, Source, Values, either, one_of
 
 
 def _if_deterministic(source: Source, otherwise: Source) -> Source:
@@ -29,6 +20,15 @@ def _key_of(family: bytes) -> Source:
 def _sort_pattern(values: Values) -> bytes:
     pattern = values.pick((b"string:*", b"hash:*->a", b"hash:*->1", b"hash:*->", b"list:*", b"#", b"nosort"))
     return values.prefix + pattern if b"*" in pattern else pattern
+
+
+def _recorded_id(values: Values) -> bytes:
+    """A server forgets the producer of an old entry whenever it likes."""
+    id = values.id()
+    ms = id.partition(b"-")[0]
+    return (
+        b"%d" % FUTURE_ID_MS if values.deterministic and ms.isdigit() and int(ms) < FUTURE_ID_MS // 2 else id
+    )
 
 
 def _bit_offset(values: Values) -> bytes:
@@ -91,6 +91,8 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("z*lex* vrange", "min max start end", Values.lex_bound),
     ("z*score zcount", "min max", Values.score_bound),
     ("zrange zrangestore", "start stop min max", _ANY_BOUND),
+    ("geo*", "storedistkey", _key_of(b"sorted-set")),
+    ("geosearchstore", "destination", _key_of(b"sorted-set")),
     ("geo*", "longitude", Values.longitude),
     ("geo*", "latitude", Values.latitude),
     ("geo*", "radius width height", Values.distance),
@@ -108,7 +110,8 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("xclaim", "unix-time-milliseconds", one_of(1, 1000, 2000, edges=(0, -1, "x", MAX))),
     ("xcfgset", "idmp-duration", _if_deterministic(one_of(5000, 86_400, edges=(0, 86_401)), Values.amount)),
     ("x*", "min-idle-time", Values.min_idle_ms),
-    ("x*", "id last-id lastid max-deleted-id stream-id", Values.id),
+    ("xidmprecord", "stream-id", _recorded_id),
+    ("x*", "id last-id lastid max-deleted-id", Values.id),
     ("x*", "start", lambda values: values.id_bound(b"-")),
     ("x*", "end", lambda values: values.id_bound(b"+")),
     ("x*", "threshold", either(Values.id, Values.amount)),
@@ -120,6 +123,7 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("vadd", "dim", one_of(2, edges=(0, 1, 100, *NOT_INTEGERS))),
     ("vadd", "numlinks", one_of(16, 16, 4, edges=(0, 3, 4097, "x"))),
     ("v*", "build-exploration-factor search-exploration-factor", one_of(1, 10, 200, edges=(0, -1, "x", MAX))),
+    *server_commands.SOURCES,
     ("*", "ifdeq-digest ifdne-digest", _DIGEST),
     ("*", "seconds", Values.ttl_s),
     ("*", "milliseconds", Values.ttl_ms),

@@ -11,6 +11,7 @@ from node.registry.spec import BLOCKING, DECLARED
 from node.registry.syntax import Argument
 from node.registry.syntaxes import arguments_of
 from random_commands.grammar import Writer, compile_arguments
+from random_commands.server_commands import NOT_SENT
 from random_commands.sources import source_of
 
 FAMILIES = {
@@ -23,7 +24,7 @@ GENERIC = "generic"
 SERVER = "server"
 _MOVED = {
     GENERIC: "dbsize echo flushall flushdb memory|usage ping restore-asking select swapdb unwatch watch",
-    SERVER: "migrate object|help pfselftest wait waitaof xgroup|help xinfo|help",
+    SERVER: "object|help wait waitaof xgroup|help xinfo|help",
 }
 
 ONLY_VALKEY = {
@@ -60,14 +61,14 @@ def _group(title: str, declared: str) -> str:
 
 
 @cache
-def commands(with_valkey: bool) -> dict[str, Command]:
+def commands(for_redis: bool) -> dict[str, Command]:
     """By lower-case title, `container|subcommand` for a subcommand."""
     load_all()
     found = {}
     for spec in DECLARED:
         title = spec.name.decode().lower()
-        left_out = None if with_valkey else ONLY_VALKEY.get(title)
-        if spec.handler is None or spec.module or left_out == ():
+        left_out = ONLY_VALKEY.get(title) if for_redis else None
+        if spec.handler is None or spec.module or left_out == () or title in NOT_SENT:
             continue
         arguments = list(_without(arguments_of(title), left_out or ()))
         writer = compile_arguments(arguments, partial(source_of, title))

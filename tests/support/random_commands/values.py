@@ -7,6 +7,7 @@ or in `FAR_MS`.
 
 from __future__ import annotations
 
+import math
 import random
 import struct
 import time
@@ -56,6 +57,7 @@ class Values:
         self.may_block = False  # whether a time-out may be long: blocking commands do not wait in MULTI
         self.burst = 0  # how often the request's next repeatable argument is repeated; 0: a few times
         self.count = 1  # what the request's `numkeys` or the like announced
+        self.first_client_id = 1
         self.edginess = rng.choice((0.01, 0.05, 0.15))
         self._elements = self._pool_of_elements()
         self._numbered = rng.choice((b"%d", b"%d", b"m%d", b"member:%030d"))
@@ -66,7 +68,7 @@ class Values:
         self.ids_in_future = rng.random() < 0.4
         self._first_id_ms = self._last_id_ms = FUTURE_ID_MS if self.ids_in_future else 1
         self._place = rng.choice(PLACES)
-        self._spread = rng.choice((0.001, 0.1, 5))
+        self._spread = rng.choice((0.5, 5, 60))
         self._dimensions = rng.choice((1, 3, 3, 17, 70))
 
     def _pool_of_elements(self) -> list[bytes]:
@@ -97,9 +99,11 @@ class Values:
     # --- keys and elements ---
 
     def key(self) -> bytes:
-        if self.random() > 0.03:
+        """Now and then a key of another type. Places keep apart: other scores would make equal distances."""
+        if self.random() > 0.03 or self.family == b"geo":
             return self.key_of(self.family)
-        return self.key_of(self.pick(self.families)) if self.random() < 0.9 else self.prefix
+        family = self.pick(self.families)
+        return self.key_of(family) if self.random() < 0.9 and family != b"geo" else self.prefix
 
     def key_of(self, family: bytes) -> bytes:
         """The first key of a family is used most, so that it grows."""
@@ -169,6 +173,9 @@ class Values:
         if self.random() < 0.3:
             return self.pick((b"-", b"+"))
         return (b"" if self.is_edge() else self.pick((b"[", b"("))) + self.element()
+
+    def client_id(self) -> bytes:
+        return self._edge_integer() if self.is_edge() else b"%d" % (self.first_client_id + self.below(6))
 
     # --- times ---
 
@@ -251,7 +258,8 @@ class Values:
     def _coordinate(self, center: float, limit: float) -> bytes:
         if self.random() < self.edginess / 5 and not self._next_in_burst:
             return self.pick(pool(limit, -limit, limit + 0.001, 0, "x", "nan", "inf", ""))
-        return b"%.6f" % max(-limit + 1e-6, min(limit - 1e-6, center + (self.random() - 0.5) * self._spread))
+        degrees = center + (self.random() - 0.5) * self._spread
+        return b"%.6f" % (degrees if abs(degrees) < limit else math.copysign(2 * limit, degrees) - degrees)
 
     def longitude(self) -> bytes:
         return self._coordinate(self._place[0], 180)
@@ -271,6 +279,18 @@ class Values:
         if is_binary:
             return [struct.pack(f"<{size}f", *numbers)]
         return [b"%d" % size, *[b"%r" % number for number in numbers]]
+
+
+Source = Callable[[Values], bytes]
+
+
+def one_of(*usual: object, edges: tuple[object, ...] = ()) -> Source:
+    common, rare = pool(*usual), pool(*edges or usual)
+    return lambda values: values.pick(rare if values.is_edge() else common)
+
+
+def either(*sources: Source) -> Source:
+    return lambda values: values.pick(sources)(values)
 
 
 _AMOUNTS = pool(0, 1, 1, 1, 2, 2, 3, 5, 10, 100, 1000, -1)

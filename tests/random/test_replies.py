@@ -1,0 +1,149 @@
+"""Random commands have the same replies, events and data as in Redis 8.8, and no command ends a node."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from forked import ForkedNode
+from random_commands import Generator, Step, duel, shown, shrink, surviving
+from random_commands.seeds import seeds
+from random_commands.table import FAMILIES, SERVER, commands
+from waiting import wait_until
+from wire import Wire
+
+STEPS_PER_SEED = 2500
+COMMON = ("--bind", "127.0.0.1", "--save", "", "--stream-idmp-duration", "86400")
+REDIS = (
+    "redis-8/redis-server",
+    *("--locale-collate", "C"),
+    *("--hz", "500"),  # it notices a time-out only this often in a second
+    *("--vset-force-single-threaded-execution", "yes"),  # with threads, VADD does not count its attributes
+)
+IO_THREADS = ("--io-threads", "3", "--events-per-io-thread", "0")
+
+Start = Callable[..., Any]
+
+
+@pytest.fixture
+def new_node(fork_node: Callable[..., ForkedNode], free_port: Callable[[], int], tmp_path: Path) -> Start:
+    @contextmanager
+    def running(*arguments: str) -> Iterator[Wire]:
+        port = free_port()
+        directory = tmp_path / str(port)
+        directory.mkdir()
+        log = directory / "output.log"
+        with log.open("wb") as output:
+            node = fork_node(
+                [*COMMON, "--port", str(port), *arguments], output=output.fileno(), directory=directory
+            )
+        try:
+            wire = wait_until(lambda: Wire(port, log), "the node answers", not_yet=OSError)
+            with wire.socket:
+                yield wire
+        finally:
+            node.kill()
+            node.wait()
+
+    return running
+
+
+def fail(seed: int, turns: list[Any], failure: object, failure_of: Callable[[list[Any]], object]) -> None:
+    """Shrinks the turns, and shows what is left with the failure."""
+    kept = shrink(turns, failure_of) if failure_of(turns) else []
+    lines = [f"client {turn.client}: {shown(request)}" for turn in kept for request in turn.step]
+    last = (kept and failure_of(kept)) or f"{failure}\n(it did not come again)"
+    pytest.fail("\n".join([f"SHOAL_SEED={seed} fails:", *lines[-60:], str(last)]), pytrace=False)
+
+
+class Rivals(ExitStack):
+    """A node and Redis. Both are started again after a connection has failed."""
+
+    def __init__(self, new_node: Start, start_peer: Start) -> None:
+        super().__init__()
+        self._new_node = new_node
+        self._start_peer = start_peer
+        self._start()
+
+    def _start(self) -> None:
+        self._ours = self.enter_context(self._new_node())
+        redis = self._start_peer(*REDIS, *COMMON)
+        self.callback(redis.process.kill)
+        self._theirs = Wire(redis.port, redis.directory / "server.log")
+        self.enter_context(self._theirs.socket)
+
+    def difference(self, turns: list[duel.Turn]) -> object:
+        try:
+            return duel.first_difference(self._ours, self._theirs, turns)
+        except ConnectionError as error:
+            self.close()
+            self._start()
+            return error
+
+
+def count(steps: Iterator[Step]) -> int:
+    return sum(map(len, steps))
+
+
+def test_replies_events_and_data_equal_those_of_redis(
+    new_node: Start, start_peer: Start, report_count: Callable[[int], None]
+) -> None:
+    with Rivals(new_node, start_peer) as rivals:
+        for seed in seeds(55_000, STEPS_PER_SEED, share=0.9):
+            turns = duel.turns_of(seed, STEPS_PER_SEED)
+            if difference := rivals.difference(turns):
+                fail(seed, turns, difference, rivals.difference)
+            report_count(count(turn.step for turn in turns))
+
+
+def death(new_node: Start, arguments: tuple[str, ...], turns: list[surviving.Turn]) -> object:
+    """Why a new node is not well after the turns; None if it is."""
+    with new_node(*arguments) as wire:
+        if "--cluster-enabled" in arguments:
+            wire.call(b"CLUSTER", b"ADDSLOTSRANGE", b"0", b"16383")
+            wait_until(lambda: b"cluster_state:ok" in wire.call(b"CLUSTER", b"INFO"), "the cluster is up")
+        try:
+            surviving.send(wire, turns)
+            last = wire.again()  # CLIENT KILL may have closed the first connection
+            with last.socket:
+                stats = last.call(b"INFO", b"stats")
+        except ConnectionError as error:
+            return f"{error}\n{wire.log_end()}"
+        return wire.log_end() if re.search(rb"internal_errors:[1-9]", stats) else None
+
+
+@pytest.mark.parametrize(
+    "arguments", [(), IO_THREADS, ("--cluster-enabled", "yes")], ids=["alone", "threads", "cluster"]
+)
+def test_no_command_ends_a_node(
+    new_node: Start, arguments: tuple[str, ...], report_count: Callable[[int], None]
+) -> None:
+    for seed in seeds(STEPS_PER_SEED, STEPS_PER_SEED, share=0.1 / 3):
+        turns = surviving.turns_of(seed * 3 + len(arguments), STEPS_PER_SEED, b"{tag}")
+        if why := death(new_node, arguments, turns):
+            fail(seed, turns, why, partial(death, new_node, arguments))
+        report_count(count(turn.step for turn in turns))
+
+
+def test_every_data_command_succeeds_now_and_then(new_node: Start) -> None:
+    """One that does not needs values of its own in sources.py."""
+    failing = {title for title, each in commands(False).items() if each.group != SERVER}
+    with new_node() as wire:
+        for seed in range(100):
+            wire.call(b"CONFIG", b"SET", b"maxmemory-policy", b"allkeys-lfu" if seed % 2 else b"noeviction")
+            generator = Generator(seed)
+            filling = [*FAMILIES.values(), "xgroup|create"]
+            titles = [*filling * 3, *sorted(failing)]
+            wire.send(map(generator.request, titles))
+            for title in titles:
+                if not wire.receive().startswith(b"-"):
+                    failing.discard(title)
+            if not failing:
+                return
+    pytest.fail(f"always refused: {sorted(failing)}")
