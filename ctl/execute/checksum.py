@@ -17,7 +17,7 @@ from node.rdb.crc64 import crc64 as _engine_crc64
 Data = bytes | bytearray | memoryview
 
 JONES_POLYNOMIAL = 0x1AD93D23594C935A9
-_SHORT_BYTES = 1024 if _usingExtension else 0
+_SHORT_BYTES = 256 if _usingExtension else 0
 
 _crcmod_crc64: Callable[[Data, int], int] = crcmod.mkCrcFun(JONES_POLYNOMIAL, initCrc=0, rev=True)
 

@@ -15,7 +15,7 @@ def test_check_value() -> None:
 
 def test_short_and_long_pieces_continue_each_other() -> None:
     data = random.Random(1).randbytes(5000)
-    for cut in (0, 1, 1023, 1024, 4000, 5000):
+    for cut in (0, 1, 255, 256, 4900, 5000):
         assert crc64(memoryview(data)[cut:], crc64(bytearray(data[:cut]))) == crc64(data)
 
 
