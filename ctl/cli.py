@@ -79,6 +79,7 @@ DRILL_VERBS = {
     "partition": "Partition the network between nodes, heal it, and report.",
     "restart-rolling": "Restart all nodes one by one under load, and report.",
     "slow-disk": "Slow down disk syncs on some nodes under load, and report.",
+    "report": "Audit a recorded drill, and report again.",
 }
 NODE_VERBS = {"start": "Run one node in the foreground."}
 OTHER_NAMES = {

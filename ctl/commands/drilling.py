@@ -2,35 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import replace
-from pathlib import Path
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
 
 from ctl.commands.common import Target, confirm, json_option, run, target, target_options, yes_option
-from ctl.commands.pages import html_option, refuse_unwritable, write_pages
+from ctl.commands.drill_output import FILE, limits_of, pages_of, report_options, show
 from ctl.commands.sentinels import as_sentinel_options, own_options, refuse_own_options, sentinel_target
-from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED
 from ctl.execute.drill.run import Terms, run_drill
 from ctl.execute.gather import gather
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.settings import node_timeout
 from ctl.plan.drill import Drill, Kind, plan_drill
-from ctl.plan.drill_report import Limits, Report
+from ctl.plan.drill_audit import audit
+from ctl.plan.drill_report import Limits
 from ctl.plan.sentinel.settle import unsettled
 from ctl.plan.steps import PlanError
-from ctl.render import machine
-from ctl.render.console import say, stderr, stdout
-from ctl.render.drill import document, page, print_plan, print_report
-from ctl.render.drill_page import drill_page
+from ctl.render.console import stderr
+from ctl.render.drill import print_plan
 from ctl.render.progress import progress
 from ctl.sentinels import SentinelSnapshot
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
-
-PAGE = click.Path(path_type=Path, dir_okay=False)
 
 
 def drill_options(function: Decorated) -> Decorated:
@@ -39,10 +33,7 @@ def drill_options(function: Decorated) -> Decorated:
     count = click.IntRange
     for name, values, default, text in reversed(
         (
-            ("--max-unavailable-ms", number(0), None, "Longest time that a shard may refuse writes."),
-            ("--max-lost", count(0), None, "Acknowledged writes that may be lost; 0 in a durable cluster."),
-            ("--max-errors", count(0), None, "Errors that clients may see."),
-            ("--report", PAGE, None, "Write the report to FILE.md or FILE.html."),
+            ("--history", FILE, None, "Record every operation in FILE, for `ctl drill report`."),
             ("--rate", number(1, 10_000), 100.0, "Writes per second and shard."),
             ("--keys", count(1, 16384), 128, "Keys per shard."),
             ("--client-timeout-ms", count(10), 500, "How long clients wait for a reply."),
@@ -52,7 +43,7 @@ def drill_options(function: Decorated) -> Decorated:
     ):
         shown = default is not None
         function = click.option(name, type=values, default=default, show_default=shown, help=text)(function)
-    return html_option(target_options(yes_option(json_option(function))))
+    return report_options(target_options(yes_option(json_option(function))))
 
 
 def duration_option(function: Decorated) -> Decorated:
@@ -85,29 +76,19 @@ def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
         refuse_own_options(options)
         where = target(options["addr"], options["directory"], options["user"], options["password"])
         watch = None
-    pages = {
-        path: write
-        for path, write in (
-            (options["report"], page),
-            (options["html"], lambda report, _: drill_page(report)),
-        )
-        if path is not None
-    }
-    refuse_unwritable(pages)
+    pages = pages_of(options, history=options["history"])
     if watch is None:
         planned, node_timeout_ms = run(lambda: _plan(where, kind, planning))
-        terms = _terms(where, options, node_timeout_ms, None)
+        terms = _terms(planned, where, options, node_timeout_ms, None)
     else:
         planned, snapshot = run(lambda: _plan_watched(watch, kind, planning))
-        terms = _terms(where, options, snapshot.down_after_ms, (watch, snapshot))
-    if terms.limits.lost is None:
-        terms = replace(terms, limits=replace(terms.limits, lost=planned.lost_max))
+        terms = _terms(planned, where, options, snapshot.down_after_ms, (watch, snapshot))
     if not as_json:
         print_plan(stderr(), planned)
     confirm(f"Do this to {'these servers' if watch else 'the cluster'}?", yes=options["yes"], as_json=as_json)
     with progress(quiet=as_json) as on_event:
-        report = run(lambda: run_drill(planned, terms, on_event))
-    _show(report, {path: write(report, path) for path, write in pages.items()}, as_json=as_json)
+        records, failure = run(lambda: run_drill(planned, terms, on_event))
+    show(audit(records, terms.limits), pages, as_json=as_json, failure=failure)
 
 
 def _watched(options: dict[str, Any]) -> tuple[Target, Watch]:
@@ -130,6 +111,7 @@ async def _plan_watched(watch: Watch, kind: Kind, planning: dict[str, Any]) -> t
 
 
 def _terms(
+    planned: Drill,
     where: Target,
     options: dict[str, Any],
     node_timeout_ms: int,
@@ -140,13 +122,14 @@ def _terms(
         cluster=where.local,
         sentinels=sentinels,
         commands=(options.get("fault_command"), options.get("heal_command")),
-        limits=Limits(options["max_unavailable_ms"], options["max_lost"], options["max_errors"]),
+        limits=limits_of(options, Limits(lost=planned.lost_max)),
         node_timeout_ms=node_timeout_ms,
         warm_up_s=options["warm_up"],
         recover_timeout_s=options["timeout"],
         client_timeout_ms=options["client_timeout_ms"],
         rate=options["rate"],
         keys=options["keys"],
+        history=options["history"],
     )
 
 
@@ -155,15 +138,3 @@ async def _plan(where: Target, kind: Kind, planning: dict[str, Any]) -> tuple[Dr
         snapshot = await gather(fleet, where.seeds)
         node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])
         return plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning), node_timeout_ms
-
-
-def _show(report: Report, pages: Mapping[Path, str], *, as_json: bool) -> None:
-    if as_json:
-        say(machine.text(document(report)))
-    else:
-        print_report(stdout(), report)
-    write_pages(pages, quiet=as_json)
-    if report.interrupted:
-        click.get_current_context().exit(EXIT_INTERRUPTED)
-    if not report.passed:
-        click.get_current_context().exit(EXIT_FAILED)

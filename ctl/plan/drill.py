@@ -25,6 +25,19 @@ SLOW_DISK_S = 10.0
 
 
 @dataclass(frozen=True)
+class Outline:
+    """What a report needs of a `Drill`, with nodes by name."""
+
+    kind: Kind
+    title: str
+    victims: tuple[str, ...]
+    sides: tuple[tuple[str, ...], ...]
+    patience: str
+    majority: int | None
+    out_of_reach: tuple[str, ...]
+
+
+@dataclass(frozen=True)
 class Drill:
     """`victims` get the fault, in this order. `sides` are the sides of a partition; other drills have one
     side with all nodes. `sync_delay_ms` is for slow-disk. With `by_sentinels`, sentinels rather than the
@@ -62,6 +75,13 @@ class Drill:
                 member.name for at, side in enumerate(self.sides) if at != self.majority for member in side
             )
         return frozenset()
+
+    @property
+    def outline(self) -> Outline:
+        victims = tuple(member.name for member in self.victims)
+        sides = tuple(tuple(member.name for member in side) for side in self.sides)
+        out_of_reach = tuple(sorted(self.out_of_reach))
+        return Outline(self.kind, self.title, victims, sides, self.patience, self.majority, out_of_reach)
 
 
 def plan_drill(

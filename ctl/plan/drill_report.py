@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ctl.plan.drill import Drill
+from ctl.plan.drill import Outline
 from ctl.plan.drill_history import Findings
 from ctl.plan.drill_outage import Outage
 from ctl.plan.drill_pace import Pace
@@ -45,10 +45,11 @@ class Judgement:
 @dataclass(frozen=True)
 class Report:
     """`recovered_ms` is when, after the healing, all nodes agreed and every replica was replicating again;
-    None if that did not happen in time. `interrupted` means that Ctrl-C healed the fault early.
+    None if that did not happen in time. `interrupted` means that Ctrl-C healed the fault early. The report is
+    not `complete` if the drill's records stop before its end.
     """
 
-    drill: Drill
+    drill: Outline
     began_at_s: float
     servers: tuple[str, ...]
     node_timeout_ms: int
@@ -65,6 +66,7 @@ class Report:
     verdict: tuple[Judgement, ...] = field(default=())
     paces: tuple[Pace, ...] = ()
     settings: tuple[tuple[str, str], ...] = ()
+    complete: bool = True
 
     @property
     def passed(self) -> bool:
@@ -78,11 +80,14 @@ def judge(
     errors: Sequence[ClientErrors],
     *,
     recovered: bool,
+    complete: bool = True,
 ) -> tuple[Judgement, ...]:
     """The unconditional checks come first: the cluster has recovered, and no value is corrupt."""
     wrong = len(findings.phantoms) + len(findings.replayed)
-    verdict = [
-        Judgement("the cluster is healthy again", "yes", "yes" if recovered else "no", recovered),
+    healthy = "yes" if recovered else "no" if complete else "unknown"
+    verdict = [] if complete else [Judgement("the drill ran to its end", "yes", "no", passed=False)]
+    verdict += [
+        Judgement("the cluster is healthy again", "yes", healthy, recovered),
         Judgement("corrupted or resurrected values", "0", str(wrong), not wrong),
         Judgement("keys that could not be read at the end", "0", str(findings.unread), not findings.unread),
     ]
@@ -116,8 +121,3 @@ def grouped(errors: Sequence[tuple[float, str, str]]) -> tuple[ClientErrors, ...
         for kind, each in kinds.items()
     ]
     return tuple(sorted(found, key=lambda errors: (-errors.count, errors.kind)))
-
-
-def names_of(drill: Drill) -> Mapping[str, str]:
-    """Addresses by node id."""
-    return {member.node_id: member.name for side in drill.sides for member in side}

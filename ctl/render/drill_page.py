@@ -38,7 +38,8 @@ def drill_page(report: Report) -> str:
 def _first_figures(report: Report) -> Html:
     worst = max((each.longest_ms for each in report.outages if each.expected), default=0.0)
     found = report.findings
-    recovered = duration(round(report.recovered_ms)) if report.recovered_ms is not None else "not in time"
+    missing = "not in time" if report.complete else "unknown"
+    recovered = missing if report.recovered_ms is None else duration(round(report.recovered_ms))
     return html.figures(
         [
             ("longest time without a write", duration(round(worst))),

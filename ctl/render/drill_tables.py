@@ -59,12 +59,11 @@ def _verdict(report: Report) -> Section:
         f"{plural(report.writers, 'writer')}, client time-out {report.client_timeout_ms} ms."
     ]
     sentences += [
-        f"Side {at}: {', '.join(member.name for member in side)}"
-        + (" (majority)" if at - 1 == report.drill.majority else "")
+        f"Side {at}: {', '.join(side)}" + (" (majority)" if at - 1 == report.drill.majority else "")
         for at, side in enumerate(sides, 1)
         if len(sides) > 1
     ]
-    if report.interrupted:
+    if report.interrupted and report.complete:
         sentences.append("Interrupted: the fault was healed early.")
     sentences += report.notes
     return Section(

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 
 import trio
@@ -21,6 +21,7 @@ import trio
 from ctl.execute.drill.guides import Guide
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.plan.drill_history import FOREIGN, Outcome, Read, Write
+from ctl.plan.drill_records import ClientError, FinalValue, Records, Written
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.resp.client import Client, ConnectError, LinkError, Reply, ReplyError, TimedOut
@@ -47,16 +48,6 @@ class Shard:
     slots: SlotSet
 
 
-@dataclass
-class Records:
-    """The records of all clients. Times are in milliseconds of trio's clock."""
-
-    writes: list[tuple[str, str, Write]] = field(default_factory=list)  # (group, shard, …)
-    reads: list[Read] = field(default_factory=list)
-    errors: list[tuple[float, str, str]] = field(default_factory=list)
-    redirections: int = 0
-
-
 class Failed(Exception):  # noqa: N818  the name says what happened
     """A failed command. `sent` means that a node may have executed it anyway."""
 
@@ -70,14 +61,7 @@ class Failed(Exception):  # noqa: N818  the name says what happened
 class Group:
     """Clients that reach the same nodes. During a partition, `cut` holds the nodes that they cannot reach."""
 
-    def __init__(
-        self,
-        name: str,
-        guide: Guide,
-        credentials: Credentials,
-        timeout_s: float,
-        records: Records,
-    ) -> None:
+    def __init__(self, name: str, guide: Guide, credentials: Credentials, timeout_s: float) -> None:
         self.name = name
         self.cut: frozenset[Address] = frozenset()
         self._guide = guide
@@ -85,7 +69,6 @@ class Group:
         self._fleet = Fleet(credentials, timeout_s=timeout_s)
         self._guides = Fleet(guide.credentials, timeout_s=timeout_s)
         self._timeout_s = timeout_s
-        self._records = records
         self._owners: list[Address | None] = [None] * SLOT_COUNT
         self._map_at_s = -1.0
         self._asking = trio.Lock()
@@ -127,7 +110,6 @@ class Group:
 
     def redirected(self, slot: int, owner: Address) -> None:
         self._owners[slot] = owner
-        self._records.redirections += 1
 
 
 class Connections:
@@ -233,12 +215,16 @@ class Workload:
     def stop(self) -> None:
         self._stopped.set()
 
+    @property
+    def stopped(self) -> bool:
+        return self._stopped.is_set()
+
     def acked(self, since_s: float = 0.0) -> set[tuple[str, str]]:
         """The (group, shard) pairs that had a write acknowledged since `since_s`."""
         return {
-            (group, shard)
-            for group, shard, write in reversed(self.records.writes)
-            if write.outcome is Outcome.OK and write.sent_ms >= since_s * 1000
+            (each.clients, each.shard)
+            for each in self.records.writes
+            if each.write.outcome is Outcome.OK and each.write.sent_ms >= since_s * 1000
         }
 
     async def _write(self, group: Group, shard: Shard, keys: Sequence[str]) -> None:
@@ -248,7 +234,7 @@ class Workload:
                 key, number = keys[number % len(keys)], number + 1
                 began_s = trio.current_time()
                 write = await self._one_write(links, key, number)
-                self.records.writes.append((group.name, shard.name, write))
+                self.records.add(Written(group.name, shard.name, write))
                 if write.outcome is not Outcome.OK:
                     await group.learn()
                     await trio.sleep(PAUSE_AFTER_ERROR_S)
@@ -278,7 +264,7 @@ class Workload:
                     reply, owner = await links.call(key_slot(key.encode()), "GET", key)
                     done_ms = trio.current_time() * 1000
                     found = self.number_of(reply)
-                    self.records.reads.append(Read(key, sent_ms, done_ms, found, str(owner)))
+                    self.records.add(Read(key, sent_ms, done_ms, found, str(owner)))
                 except Failed as failed:
                     self._note(failed)
                     await group.learn()
@@ -287,7 +273,7 @@ class Workload:
             await links.aclose()
 
     def _note(self, failed: Failed) -> None:
-        self.records.errors.append((trio.current_time() * 1000, failed.kind, failed.text))
+        self.records.add(ClientError(trio.current_time() * 1000, failed.kind, failed.text))
 
     def number_of(self, reply: Reply) -> int | None:
         """The number in a value; None if there is no value, FOREIGN if the value is not from this run."""
@@ -296,15 +282,13 @@ class Workload:
         run, _, number = reply.partition(b":") if isinstance(reply, bytes) else (b"", b"", b"")
         return int(number) if run == self.run_id.encode() and number.isdigit() else FOREIGN
 
-    async def read_all(self, timeout_s: float) -> dict[str, int | None]:
-        """The values of all keys that can be read within `timeout_s`."""
-        final: dict[str, int | None] = {}
-        await self._with_all(timeout_s, partial(self._read_one, final))
-        return final
+    async def read_all(self, timeout_s: float) -> None:
+        """Records the values of all keys that can be read within `timeout_s`."""
+        await self._with_all(timeout_s, self._read_one)
 
-    async def _read_one(self, final: dict[str, int | None], links: Connections, key: str) -> None:
+    async def _read_one(self, links: Connections, key: str) -> None:
         reply, _ = await links.call(key_slot(key.encode()), "GET", key)
-        final[key] = self.number_of(reply)
+        self.records.add(FinalValue(key, self.number_of(reply)))
 
     async def remove_all(self, timeout_s: float) -> None:
         """Deletes the keys; unreachable ones expire within an hour."""

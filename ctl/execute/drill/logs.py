@@ -34,11 +34,14 @@ class Logs:
         await concurrently(partial(self._set, node, level) for node, level in self._levels.items())
 
     def marks(self, names: Mapping[str, str], fault_at_s: float) -> list[Mark]:
+        """The marks in the whole lines that were logged since the last call."""
         found: list[Mark] = []
         for node in self._cluster.nodes:
             with self._cluster.log_path(node).open("rb") as file:
                 file.seek(self._sizes[node.port])
-                lines = file.read().decode(errors="replace").splitlines()
+                text, newline, _ = file.read().rpartition(b"\n")
+            self._sizes[node.port] += len(text + newline)
+            lines = text.decode(errors="replace").splitlines()
             found += marks_of(lines, str(self._cluster.address(node)), names, fault_at_s)
         return found
 

@@ -19,7 +19,9 @@ from click.testing import CliRunner
 from redis import Redis
 
 from ctl.cli import cli
+from ctl.errors import CtlError
 from ctl.execute import local
+from ctl.execute.drill.history_file import read_history
 from waiting import wait_until
 
 NODE_TIMEOUT_MS = 1000
@@ -106,7 +108,8 @@ def no_trace(drills: Drills) -> None:
 
 def test_kill_tells_of_the_fail_over(shoal: Drills, tmp_path: Path) -> None:
     page, charts = tmp_path / "kill.html", tmp_path / "charts"
-    pages = ("--report", str(page), "--html", str(charts))
+    history, charts_again = str(tmp_path / "history"), tmp_path / "charts-again"
+    pages = ("--report", str(page), "--html", str(charts), "--history", history)
     report = shoal.report("kill", "--duration", "1", "--max-unavailable-ms", "20000", *pages)
     assert report["verdict"] == "passed"
     reached = milestones(report)
@@ -123,6 +126,8 @@ def test_kill_tells_of_the_fail_over(shoal: Drills, tmp_path: Path) -> None:
     assert report["counts"]["acked"] > 100
     assert page.read_text().startswith("<!doctype html>")
     assert f"<figcaption>{victim}: up to " in charts.read_text()
+    assert json.loads(shoal("report", history, "--json", "--html", str(charts_again))) == report
+    assert charts_again.read_text() == charts.read_text()
     no_trace(shoal)
 
 
@@ -204,12 +209,14 @@ def test_what_makes_no_sense_is_refused_before_anything_happens(shoal: Drills) -
     assert "must be given together" in shoal("kill", "--fault-command", "true", "--yes", status=2)
     assert "needs a confirmation" in shoal("kill", status=2)
     assert "no such directory" in shoal("kill", "--yes", "--report", "/nonexistent/x.md", status=1)
+    assert "cannot write /nonexistent/x" in shoal("kill", "--yes", "--history", "/nonexistent/x", status=1)
     where = f"127.0.0.1:{shoal.ports[0]}"
     assert "--fault-command and --heal-command" in shoal("kill", "--addr", where, "--yes", status=2)
 
 
-def test_ctrl_c_heals_first_and_then_reports(shoal: Drills) -> None:
-    words = ["drill", "partition", "--duration", "60", *QUICK]
+def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> None:
+    history = str(tmp_path / "history")
+    words = ["drill", "partition", "--duration", "60", "--history", history, *QUICK]
     process = subprocess.Popen(
         [sys.executable, "-m", "ctl.cli", *words],
         env={**os.environ, "SHOAL_DIR": str(shoal.directory)},
@@ -226,7 +233,35 @@ def test_ctrl_c_heals_first_and_then_reports(shoal: Drills) -> None:
     assert process.returncode == 130
     assert "Interrupted: the fault was healed early." in output
     assert "acknowledged writes lost" in output
+    assert shoal("report", history, status=130).split() == output.split()
     no_trace(shoal)
+
+
+def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> None:
+    history = tmp_path / "history"
+    words = ["drill", "slow-disk", "--delay-ms", "1", "--duration", "600", "--history", str(history), *QUICK]
+    env = {**os.environ, "SHOAL_DIR": str(shoal.directory)}
+
+    def has_fault_and_log_line() -> bool:
+        assert process.poll() is None
+        return any(mark.kind == "switch" for mark in read_history(history).marks)
+
+    with subprocess.Popen([sys.executable, "-m", "ctl.cli", *words], env=env) as process:
+        try:
+            wait_until(has_fault_and_log_line, "the fault is recorded", not_yet=CtlError)
+        finally:
+            process.kill()
+    for port in shoal.ports:
+        with Redis(port=port) as node:
+            node.execute_command("DEBUG", "FAULT", "HEAL")
+            node.config_set("loglevel", "notice")
+            if node.info("replication")["role"] == "master":
+                node.flushall()
+    report = json.loads(shoal("report", str(history), "--json", status=1))
+    assert not report["complete"]
+    assert report["counts"]["acked"] >= 3
+    assert report["counts"]["phantoms"] == 0
+    assert "The fault had not been healed" in report["notes"][-1]
 
 
 def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:

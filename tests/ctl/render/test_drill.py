@@ -23,7 +23,7 @@ def report(clusters: Any) -> Report:
     drill = plan_drill(clusters.build(*clusters.three_shards()), "kill", node_timeout_ms=2000)
     marks = (Mark(0, "", "fault", "kill <it>", "ctl"), Mark(812.4, "n", "pfail", "a | b"))
     return Report(
-        drill=drill,
+        drill=drill.outline,
         began_at_s=1_800_000_000,
         servers=("shoal 0.1.0",),
         node_timeout_ms=2000,
