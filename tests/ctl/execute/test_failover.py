@@ -93,8 +93,8 @@ async def test_a_primary_that_stays_away_is_told(planned: Failover, autojump_clo
 
 
 async def test_another_refusal_is_told_at_once(planned: Failover) -> None:
-    fleet = Replica(ReplyError("ERR You should send CLUSTER FAILOVER to a replica"))
-    with pytest.raises(CtlError, match="to a replica"):
+    fleet = Replica(ReplyError("ERR I'm a replica but my master is unknown to me"))
+    with pytest.raises(CtlError, match="unknown to me"):
         await command(planned, fleet)
     assert len(fleet.asked) == 1
 
