@@ -22,6 +22,7 @@ from typing import Any
 import pytest
 
 from forked import ForkedNode, Parents, starts_of_ctl
+from internal_errors import InternalErrorCheck
 from programs import lacked, program, skipped_for
 from waiting import wait_until
 
@@ -53,6 +54,10 @@ def pytest_configure() -> None:
     """A shell starts background jobs with SIGINT ignored, and the tests of Ctrl-C would inherit that."""
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    session.config.pluginmanager.register(InternalErrorCheck())
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

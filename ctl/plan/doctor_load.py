@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Literal
 
-from ctl.plan.doctor_facts import MIB, Examination, SampledKey, ids, info, number, size, told
+from ctl.plan.doctor_facts import MIB, Examination, SampledKey, everywhere, ids, info, number, size, told
 from ctl.plan.findings.finding import Finding, count
 from ctl.snapshot import Member
 
@@ -30,6 +30,19 @@ BIG_KEY_NOTED_BYTES = MIB
 HOT_FREQUENCY = 100
 LISTED_KEYS = 5
 SINCE = "since start-up or CONFIG RESETSTAT"
+
+
+def internal_errors(examination: Examination) -> Iterator[Finding]:
+    affected = examination.where(lambda member: bool(number(member, "internal_errors")))
+    if affected:
+        yield Finding(
+            "warning",
+            "internal-errors",
+            f"clients were disconnected after internal errors on {everywhere(examination, affected)}",
+            f"These are bugs in the server, counted {SINCE}. The data is not affected.",
+            ids(affected),
+            'Search the log for "Internal error", and report the traceback.',
+        )
 
 
 def memory_use(examination: Examination) -> Iterator[Finding]:
@@ -272,6 +285,7 @@ LOOKS = (
     fragmentation,
     evictions,
     connections,
+    internal_errors,
     forks,
     backlog,
     slow_commands,

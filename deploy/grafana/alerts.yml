@@ -52,6 +52,11 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} could not apply commands from its primary", runbook: "docs/runbook.md#shoalstreamerrors"}
+      - alert: ShoalInternalErrors
+        expr: increase(redis_internal_errors_total[15m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} closed clients after internal errors", runbook: "docs/runbook.md#shoalinternalerrors"}
       - alert: ShoalMemoryNearlyFull
         expr: redis_memory_max_bytes > 0 and redis_memory_used_bytes / redis_memory_max_bytes > 0.9
         for: 5m

@@ -56,6 +56,7 @@ from node.observe.commandstats import Timing
 from node.observe.hot_keys import HotKeys
 from node.observe.identity import Identity
 from node.observe.info import Info
+from node.observe.internal_errors import InternalErrors
 from node.observe.latency import Latency
 from node.observe.log import open_log
 from node.observe.memory import MemoryWatch
@@ -69,6 +70,7 @@ from node.persistence.reload import Reload
 from node.persistence.saving import SaveError, Saving
 from node.persistence.snapshot import Snapshots
 from node.scripting.service import Scripting
+from node.server.containment import Containment
 from node.server.cron import Cron
 from node.server.data_plane import make_io_threads, make_plane
 from node.server.dispatcher import Dispatcher
@@ -168,6 +170,7 @@ class Parts:
         config = self.config
         self.clock = Clock()
         self.stats = Stats()
+        self.errors = InternalErrors(self.log, self.stats, self.die)
         self.guards = Guards()
         self.changes = Changes()
         self.policy = Policy()
@@ -187,7 +190,7 @@ class Parts:
     def _make_sessions(self) -> None:
         """Clients, and the blocking and notification services."""
         config = self.config
-        self.clients = Clients(self.clock, self.guards, self.timers)
+        self.clients = Clients(self.clock, self.guards, self.timers, self.errors.report)
         self.clients.on_error.append(self.stats.count_error)
         self.acl = Acl(config, self.log, self.clock, self.clients)
         self.after = After(self.changes, lambda: self.blocking.serve())
@@ -393,6 +396,9 @@ class Parts:
             self.blocking,
         )
         self.reactor.sockets = Sockets(self.plane)
+        self.containment = self.after.containment = self.reactor.containment = Containment(
+            self.errors, self.clients, self.pushes, self.after, self.reactor, self.plane
+        )
         self.dispatcher = Dispatcher(
             self.table,
             self.clock,

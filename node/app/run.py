@@ -132,7 +132,7 @@ class Life:
             nursery.start_soon(parts.saving.run)
             nursery.start_soon(self._start, nursery, bus_listeners)
             if metrics_listeners:
-                nursery.start_soon(serve_metrics, metrics_listeners, self._metrics)
+                nursery.start_soon(serve_metrics, metrics_listeners, self._metrics, parts.errors.report)
             await parts.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()

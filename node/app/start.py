@@ -16,6 +16,7 @@ from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.cluster.nodes_file import NodesFileError
 from node.config.file import ConfigFileError, Startup, load, parse_arguments
 from node.config.table import DAEMONIZE
+from node.observe.internal_errors import log_internal_error
 from node.observe.log import open_log
 from node.server.listen import ListenError
 
@@ -99,6 +100,7 @@ def serve(startup: Startup, given: bool) -> int:
             node = Node(config, startup.others, as_sentinel=startup.as_sentinel)
         report_commands(config, node.dispatcher)
         configure_kernel(node)
+        sys.unraisablehook = node.containment.unraisable
         return trio.run(node.run, pid_file)
     except ConfigFileError as wrong:
         log.warning(wrong.reason)
@@ -107,4 +109,8 @@ def serve(startup: Startup, given: bool) -> int:
     except (ListenError, CannotStartError, NodesFileError) as failed:
         pid_file.remove()
         log.warning(str(failed))
+        return 1
+    except Exception as failed:  # noqa: BLE001  it belongs in the log, which may not be standard error
+        pid_file.remove()
+        log_internal_error(log, failed, "outside any client's request; exiting without saving")
         return 1

@@ -59,7 +59,13 @@ def _wire_debugger(parts: Parts) -> None:
 
     debugger = parts.scripting.debugger
     debugger.deps = DebuggerDeps(
-        parts.forks.fork, tell_only, hold_writes, may_write, parts.clock.update, parts.reactor.settle
+        parts.forks.fork,
+        tell_only,
+        hold_writes,
+        may_write,
+        parts.clock.update,
+        parts.reactor.settle,
+        parts.errors.report,
     )
     clients.on_removed.append(debugger.forget)
 

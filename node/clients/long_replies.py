@@ -85,11 +85,12 @@ class LongReplies:
         self._timers.at(self._clock.update_steady() + 1, lambda: self._work(name))
 
     def _work(self, name: Hashable) -> None:
-        building = self._in_progress[name]
-        chunks = building.run_slice() if building.waiting else []
-        if chunks is None:
-            self._later(name)
-            return
-        del self._in_progress[name]
-        for session in list(building.waiting):
-            self._clients.unblock_paced(session, chunks)
+        building = self._in_progress.pop(name)
+        with self._clients.working_for(building.waiting):
+            chunks = building.run_slice() if building.waiting else []
+            if chunks is None:
+                self._in_progress[name] = building
+                self._later(name)
+                return
+            for session in list(building.waiting):
+                self._clients.unblock_paced(session, chunks)

@@ -205,6 +205,13 @@ class PubSub:
 
     def receive(self, channel: bytes, message: bytes, sharded: bool = False) -> int:
         """Delivers a message to local subscribers; returns their number."""
+        try:
+            return self._receive(channel, message, sharded)
+        except Exception as failed:  # noqa: BLE001  or one message would end every node that it reaches
+            self._clients.abort(failed, [self._pushes.current])
+            return 0
+
+    def _receive(self, channel: bytes, message: bytes, sharded: bool) -> int:
         if sharded:
             slot = self._slots.get(key_slot(channel)) if self._slots else None
             audience = slot.get(channel) if slot is not None else None

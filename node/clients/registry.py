@@ -9,7 +9,8 @@ Source: https://redis.io/commands/client-pause/
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from itertools import count
 
 from node.base.clock import Clock
@@ -19,6 +20,11 @@ from node.session.session import Block, Session
 
 POSTPONED = b"postponed"
 """The block kind of a request that waits for a pause to end."""
+
+INTERNAL_ERROR = b"-ERR Internal error; the server's log has the details\r\n"
+
+Report = Callable[[BaseException, Session | None], None]
+"""Logs and counts an internal error: see node.observe.internal_errors."""
 
 
 class Pause:
@@ -36,7 +42,8 @@ class Clients:
     in `blocked`.
     """
 
-    def __init__(self, clock: Clock, guards: Guards, timers: Timers) -> None:
+    def __init__(self, clock: Clock, guards: Guards, timers: Timers, report: Report) -> None:
+        self._report = report
         self.clock = clock
         self._guards = guards
         self._timers = timers
@@ -61,7 +68,31 @@ class Clients:
         self.sessions.pop(session.id, None)
         self.end_block(session)
         for callback in self.on_removed:
-            callback(session)
+            try:
+                callback(session)
+            except Exception as failed:  # noqa: BLE001  the other services must still forget the session
+                self._report(failed, session)
+
+    # Internal errors: see node.server.containment
+
+    def abort(self, error: BaseException, sessions: Iterable[Session | None] = ()) -> None:
+        """Reports a bug in serving these clients, and closes them after their current reply. A blocked client
+        gets an error. The link to the primary stays open.
+        """
+        affected = [session for session in sessions if session is not None and not session.from_primary]
+        self._report(error, affected[0] if affected else None)
+        for session in affected:
+            if session.blocked is not None:
+                self.unblock(session, INTERNAL_ERROR)
+            session.close_after_reply()
+
+    @contextmanager
+    def working_for(self, sessions: Iterable[Session]) -> Iterator[None]:
+        """Wraps the work of a timer or task. An exception ends the work and aborts those clients."""
+        try:
+            yield
+        except Exception as failed:  # noqa: BLE001  a bug costs only these clients
+            self.abort(failed, sessions)
 
     # Blocking
 
@@ -101,11 +132,15 @@ class Clients:
             self.blocked.pop(session.id, None)
             if block.timer is not None:
                 block.timer.cancel()
-            block.cancel()
+            try:
+                block.cancel()
+            except Exception as failed:  # noqa: BLE001  the caller may be serving another client
+                self.abort(failed, [session])
 
     def _time_out(self, session: Session, block: Block) -> None:
         if session.blocked is block:
-            self.unblock(session, block.timed_out())
+            with self.working_for([session]):
+                self.unblock(session, block.timed_out())
 
     # Pausing
 

@@ -68,9 +68,7 @@ class Searches:
             or not self._blocking.may_wait(call)
         ):
             search.run()
-            reply = search.reply(version)
-            search.close()
-            return reply
+            return _reply(search, version)
         block = Block(BLOCKED_KIND, None, lambda: b"", search.stop, may_time_out=False)
         self._going[search] = call.session, block, version
         if len(self._threads) < min(len(self._going), os.cpu_count() or 1):
@@ -81,10 +79,18 @@ class Searches:
 
     def _end(self, search: LongSearch) -> None:
         session, block, version = self._going.pop(search)
-        reply = search.reply(version) if session.blocked is block else None
+        if session.blocked is block:
+            with self._clients.working_for([session]):
+                self._clients.unblock(session, _reply(search, version))
+        else:
+            search.close()
+
+
+def _reply(search: LongSearch, version: int) -> bytes:
+    try:
+        return search.reply(version)
+    finally:
         search.close()
-        if reply is not None:
-            self._clients.unblock(session, reply)
 
 
 class Searching:

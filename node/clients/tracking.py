@@ -71,6 +71,7 @@ class Tracking:
         before_flush: list[Callable[[], None]],
     ) -> None:
         self._clock = clock
+        self._clients = clients
         self._timers = timers
         self._watchers = watchers
         self._before_flush = before_flush
@@ -101,8 +102,8 @@ class Tracking:
             _check_prefixes(there, wanted.prefixes)
             new = wanted.prefixes or [b""]
             self.invalidation.hear(session, new)
-            if self.invalidation.broadcast not in self._before_flush:
-                self._before_flush.append(self.invalidation.broadcast)
+            if self._broadcast not in self._before_flush:
+                self._before_flush.append(self._broadcast)
             wanted.prefixes = sorted({*there, *new})
         if before is not None:
             wanted.caching = before.caching
@@ -126,6 +127,12 @@ class Tracking:
             self._watchers.remove(self.noticed)
             self._keys.clear()
             self._to_check.clear()
+
+    def _broadcast(self) -> None:
+        try:
+            self.invalidation.broadcast()
+        except Exception as failed:  # noqa: BLE001  a client drops its cache when it loses the connection
+            self._clients.abort(failed, self.invalidation.sessions.values())
 
     # Recording reads
 

@@ -10,3 +10,4 @@ cdef int propagate_unit(Plane plane) except -1
 cdef int hand_unit_over(Plane plane) except -1
 cdef bint needs_python(Plane plane) noexcept
 cdef int serve_waiting(Plane plane) except -1
+cdef int feed_sinks(Plane plane, int db_index, bytes commands) except -1

@@ -32,6 +32,14 @@ cdef enum:
 
 cdef int apply(Plane plane, object session, Native native, size_t start, size_t end, int changes) except -2:
     """Counts and propagates the current request's changes and notifies watchers; returns their number."""
+    try:
+        return _apply(plane, session, native, start, end, changes)
+    except Exception as failed:  # watchers and blocked clients catch their own
+        plane._after.containment.propagation_failed(failed)
+        raise
+
+
+cdef inline int _apply(Plane plane, object session, Native native, size_t start, size_t end, int changes) except -2:
     cdef int heard = _heard(plane) if plane.is_watched() else BY_NOBODY
     if heard == BY_WATCHERS or (plane.has_expired and not plane.in_unit):
         propagate_input(plane)  # earlier writes go first
@@ -158,8 +166,16 @@ cdef int propagate(Plane plane, const char* data, size_t size) except -1:
         return 0
     commands = PyBytes_FromStringAndSize(data, size)
     plane.is_unsettled = True
-    for sink in plane._sinks:
-        plane._encoded[sink](plane.db.index, commands)
+    return feed_sinks(plane, plane.db.index, commands)
+
+
+cdef int feed_sinks(Plane plane, int db_index, bytes commands) except -1:
+    """Gives encoded commands to replicas and the AOF, or stops the node."""
+    try:
+        for sink in plane._sinks:
+            plane._encoded[sink](db_index, commands)
+    except Exception as failed:
+        plane._after.containment.propagation_failed(failed)
     return 0
 
 
@@ -169,7 +185,7 @@ cdef int _propagate_expired(Plane plane) except -1:
     if plane._invalidates:
         plane.is_unsettled = True
         current, plane._pushes.current = plane._pushes.current, <object> plane.session
-        plane._invalidation.noticed(plane._changes.log)
+        plane._after.notify(plane._noticed, plane._changes.log)
         plane._pushes.current = current
     if PyList_GET_SIZE(plane._sinks):
         for _, words in plane._changes.expired:

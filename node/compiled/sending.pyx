@@ -128,14 +128,18 @@ cdef int flush(Plane plane, list connections) except -1:
     cdef object connection
     cdef int fd
     for connection in connections:
-        if plane._io is not None:
-            fd = fd_of(connection)
-            if fd >= 0 and send_by_thread(plane, connection, fd, <list> read(connection, at.connection_out)):
+        try:
+            if plane._io is not None:
+                fd = fd_of(connection)
+                if fd >= 0 and send_by_thread(plane, connection, fd, <list> read(connection, at.connection_out)):
+                    continue
+            if is_a(connection, at.connection) and is_steady(connection) and _send_output(plane, connection):
                 continue
-        if is_a(connection, at.connection) and is_steady(connection) and _send_output(plane, connection):
-            continue
-        plane.is_unsettled = True
-        connection.flush()
+            plane.is_unsettled = True
+            connection.flush()
+        except Exception as failed:
+            plane.is_unsettled = True
+            plane._after.containment.source_failed(failed, connection)
     return 0
 
 

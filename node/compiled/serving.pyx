@@ -92,8 +92,26 @@ cdef int serve_input(Plane plane, object connection, char* data, size_t size) ex
     plane.for_python = None
     try:
         return _serve_all(plane, connection, session, end)
+    except Exception:
+        _abandon(plane)
+        raise
     finally:
         plane._busy = plane._may_lend = False
+
+
+cdef int _abandon(Plane plane) except -1:
+    """After an internal error: propagates the writes that ran, and leaves nothing for the next client."""
+    plane._running = plane.for_python = None
+    plane._calls = plane._lent_count = plane._lent_bytes = 0
+    plane.forget_reply()
+    return propagate_input(plane)
+
+
+def being_served(Plane plane not None):
+    """The session whose input is being served and the compiled command that is running; None for each if none."""
+    if not plane._busy:
+        return None, None
+    return <object> plane.session, None if plane._running is None else plane._running.command
 
 
 cdef size_t _join_partial(Plane plane, object connection, char* data, size_t size) except? 0:

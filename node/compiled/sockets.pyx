@@ -72,13 +72,17 @@ cdef int serve_source(Plane plane, dict sources, object fd, int mask, serve_othe
     if found == NULL:
         return 0  # closed by an earlier event of this turn
     connection = <object> found
-    if mask == READING and is_a(connection, at.connection) and not is_true(connection, at.connection_careful):
-        return receive(plane, connection)
-    plane.is_unsettled = True
-    if mask != READING:
-        serve_other(fd, connection, mask)
-    elif connection.readable() is True:
-        plane.is_unsettled = was_unsettled  # no other work is pending
+    try:
+        if mask == READING and is_a(connection, at.connection) and not is_true(connection, at.connection_careful):
+            return receive(plane, connection)
+        plane.is_unsettled = True
+        if mask != READING:
+            serve_other(fd, connection, mask)
+        elif connection.readable() is True:
+            plane.is_unsettled = was_unsettled  # no other work is pending
+    except Exception as failed:
+        plane.is_unsettled = True
+        plane._after.containment.source_failed(failed, connection)
     return 0
 
 
@@ -94,19 +98,22 @@ cdef int _serve_handed_in(Plane plane, dict sources, int64_t end_ns, list late) 
         ready += 1
         fd = note.fd
         connection = sources[fd]
-        if note.kind == RECEIVED:
-            if is_within or is_true(connection, at.connection_careful):
-                connection.received(PyBytes_FromStringAndSize(<char*> (note + 1), note.size))
-            elif serve_input(plane, connection, <char*> (note + 1), note.size):
+        try:
+            if note.kind == RECEIVED:
+                if is_within or is_true(connection, at.connection_careful):
+                    connection.received(PyBytes_FromStringAndSize(<char*> (note + 1), note.size))
+                elif serve_input(plane, connection, <char*> (note + 1), note.size):
+                    take_back(plane, connection, fd)
+                    late.append((fd, READING))
+                plane._from_threads.append(connection)
+            elif note.kind == STUCK:
                 take_back(plane, connection, fd)
-                late.append((fd, READING))
-            plane._from_threads.append(connection)
-        elif note.kind == STUCK:
-            take_back(plane, connection, fd)
-        elif note.kind == ENDED:
-            connection.hung_up()
-        else:
-            connection.fail(strerror(-note.kind).decode())
+            elif note.kind == ENDED:
+                connection.hung_up()
+            else:
+                connection.fail(strerror(-note.kind).decode())
+        except Exception as failed:
+            plane._after.containment.source_failed(failed, connection)
         if now_ns() > end_ns:
             break
     return ready

@@ -34,7 +34,10 @@ cdef int invalidate(Plane plane, object session) except -1:
             continue
         plane.is_unsettled = True
         current, plane._pushes.current = plane._pushes.current, session
-        plane._invalidation.key_changed(PyBytes_FromStringAndSize(change.key, change.size), session)
+        try:
+            plane._invalidation.key_changed(PyBytes_FromStringAndSize(change.key, change.size), session)
+        except Exception as failed:
+            plane._after.containment.observer_failed(failed)
         plane._pushes.current = current
     return 0 if plane.in_unit else reply_held(plane)
 

@@ -110,8 +110,8 @@ cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int co
             set_time(plane, session)
             reply = units.run_within(session, native.command, words_of(plane), plane.key_slots[1])
             plane.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
-    finally:
         end_run(plane, session)
+    finally:
         plane.in_unit = False
         if units is None:
             propagate_unit(plane)

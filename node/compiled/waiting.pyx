@@ -20,7 +20,7 @@ from node.compiled.gates cimport find_keys
 from node.compiled.natives cimport native_of
 from node.compiled.places cimport Py_None, at, is_steady, is_true
 from node.compiled.plane cimport Native, Plane
-from node.compiled.propagation cimport in_one, propagate_input
+from node.compiled.propagation cimport feed_sinks, in_one, propagate_input
 from node.compiled.reading cimport words_of
 from node.compiled.timers cimport Timer
 from node.engine.command cimport called, changes_in, retold_in, run_words
@@ -328,12 +328,12 @@ cdef class Queues:
             return False
         call = <object> read(session, at.session_call)
         write(call, at.call_now, self._clock.now_ms)
-        if read(session, at.session_rights) != Py_None and (refusal := self._refusal(session, waiter.argv)) is not None:
-            self.plane.is_unsettled = True
-            self._clients.unblock(session, error(refusal))
-            return True
-        pushes.waiter = session
         try:
+            if read(session, at.session_rights) != Py_None and (refusal := self._refusal(session, waiter.argv)) is not None:
+                self.plane.is_unsettled = True
+                self._clients.unblock(session, error(refusal))
+                return True
+            pushes.waiter = session
             try:
                 if type(waiter.attempt) is Attempt:
                     reply = (<Attempt> waiter.attempt).run(self, call, key)
@@ -347,12 +347,19 @@ cdef class Queues:
             if not is_told and (self._changes.log or reply is not None):  # the lookup may have expired keys
                 self.plane.is_unsettled = True
                 self._apply(session, waiter.argv)
-        finally:
             pushes.waiter = None
-        if reply is not None:
-            self._answer(waiter, reply)
-        else:
-            self._arm(waiter)
+            if read(session, at.session_blocked) != <PyObject*> waiter:  # aborted after an internal error
+                pushes.behind.clear()
+                return True
+            if reply is not None:
+                self._answer(waiter, reply)
+            else:
+                self._arm(waiter)
+        except Exception as failed:
+            pushes.waiter = None
+            self.plane.is_unsettled = True
+            self.plane._after.containment.retry_failed(failed, session, waiter.argv)
+            return True
         if pushes.behind:
             for message in pushes.behind:
                 session.transport.push(message)
@@ -368,7 +375,6 @@ cdef class Queues:
         cdef Plane plane = self.plane
         cdef list log = self._changes.log, sinks = plane._sinks, names = []
         cdef int number, index = (<Keyspace> <object> read(call, at.call_db)).index
-        cdef bytes told
         cdef tuple name
         if not request.change_count:
             return not log
@@ -400,10 +406,8 @@ cdef class Queues:
         for name in names:
             self.ready[name] = None
         if sinks and request.retold_count:
-            told = in_one(request)
             plane.is_unsettled = True
-            for sink in sinks:
-                plane._encoded[sink](index, told)
+            feed_sinks(plane, index, in_one(request))
         return True
 
     cdef int _answer(self, Waiter waiter, bytes reply) except -1:

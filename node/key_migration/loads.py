@@ -99,12 +99,12 @@ class Loads:
 
     async def _make(self, session: Session, block: Block, load: _Load, limits: Limits) -> None:
         with load.scope:
-            load.outcome = await self._outcome(load.payload, limits)
-            if session.blocked is not block:
-                return
-            self._made[session.id] = load
-            self._clients.end_block(session)
-            session.transport.resume()
+            with self._clients.working_for([session]):
+                load.outcome = await self._outcome(load.payload, limits)
+            if session.blocked is block:
+                self._made[session.id] = load
+                self._clients.end_block(session)
+                session.transport.resume()
             self._settle()
             self._made.pop(session.id, None)  # still there if a gate refused the command
 

@@ -139,13 +139,14 @@ class Moving:
         return block
 
     async def _move(self, job: _Job, session: Session, block: Block) -> None:
-        try:
-            reply = await self._attempts(job)
-        finally:
-            for key in job.keys:
-                self.flight.land(job.db.index, key)
-        if session.blocked is block:
-            self._clients.unblock(session, reply)
+        with self._clients.working_for([session]):
+            try:
+                reply = await self._attempts(job)
+            finally:
+                for key in job.keys:
+                    self.flight.land(job.db.index, key)
+            if session.blocked is block:
+                self._clients.unblock(session, reply)
         self._settle()
 
     async def _attempts(self, job: _Job) -> bytes:

@@ -124,14 +124,16 @@ class KeySizes:
         self._timers.at(self._clock.update_steady() + 1, self._work)
 
     def _work(self) -> None:
-        if self._counting and self._goes_on():
-            self._later()
-            return
+        with self._clients.working_for(asked.session for asked in self._counting):
+            if self._counting and self._goes_on():
+                self._later()
+                return
         counting, self._counting = self._counting, []
         sizes = self._sizes
         for asked in counting:
             self._sizes = sizes
-            self._clients.unblock(asked.session, self._told(asked))
+            with self._clients.working_for([asked.session]):
+                self._clients.unblock(asked.session, self._told(asked))
         self._counting, self._next = self._next, []
         if self._counting:
             self._begin()

@@ -79,6 +79,7 @@ _GAUGES = {
     "sync_partial_err": "replica_partial_resync_denied",
     "cluster_enabled": "cluster_enabled",
     "unexpected_error_replies": "unexpected_error_replies",
+    "internal_errors": "internal_errors_total",
 }
 _CLUSTER = (
     "state", "slots_assigned", "slots_ok", "slots_pfail", "slots_fail", "known_nodes", "size",

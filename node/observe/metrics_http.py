@@ -22,8 +22,12 @@ _TEXT = b"text/plain; version=0.0.4; charset=utf-8"
 _PLAIN = b"text/plain; charset=utf-8"
 
 
-async def serve_metrics(sockets: list[socket.socket], pieces: Callable[[], Iterator[str]]) -> None:
-    """Serves the page built by `pieces` on these listening sockets; runs until cancelled."""
+async def serve_metrics(
+    sockets: list[socket.socket], pieces: Callable[[], Iterator[str]], report: Callable[[Exception], None]
+) -> None:
+    """Serves the page built by `pieces` on these listening sockets; runs until cancelled. `report` gets
+    internal errors.
+    """
     places = trio.CapacityLimiter(CLIENTS_MAX)
 
     async def serve(stream: trio.SocketStream) -> None:
@@ -37,6 +41,8 @@ async def serve_metrics(sockets: list[socket.socket], pieces: Callable[[], Itera
                 await _answer(stream, pieces)
         except trio.BrokenResourceError:
             pass  # the client is gone, and wants no answer
+        except Exception as failed:  # noqa: BLE001  a bug costs only this request
+            report(failed)
         finally:
             places.release()
             await trio.aclose_forcefully(stream)

@@ -275,6 +275,7 @@ def _stats(stats: Stats) -> Sources:
         "evicted_keys": Of(stats, "evicted_keys"),
         "evicted_clients": Of(stats, "evicted_clients"),
         "unexpected_error_replies": Of(stats, "unexpected_error_replies"),
+        "internal_errors": Of(stats, "internal_errors"),
         "total_error_replies": Of(stats, "error_replies"),
         "total_reads_processed": Of(stats, "reads_processed"),
         "total_writes_processed": Of(stats, "writes_processed"),

@@ -57,6 +57,7 @@ class Stats(Counters):
         "expired_actively",
         "expired_fields_actively",
         "input_rate",
+        "internal_errors",
         "output_buffer_disconnections",
         "output_rate",
         "query_buffer_disconnections",
@@ -107,6 +108,7 @@ class Stats(Counters):
         self.query_buffer_disconnections = 0
         self.output_buffer_disconnections = 0
         self.unexpected_error_replies = 0
+        self.internal_errors = 0
         self.errors: Counter[bytes] = Counter()
         self.error_replies = 0
 

@@ -47,6 +47,7 @@ class Primary:
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `may_cut` returns whether a snapshot taken now would hold all of the stream's changes. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
+    `abort` is `Clients.abort`.
     """
 
     def __init__(
@@ -66,7 +67,9 @@ class Primary:
         may_cut: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
+        abort: Callable[[Exception, list[Session]], None],
     ) -> None:
+        self.abort = abort
         self._config = config
         self._log = log
         self._clock = clock

@@ -20,6 +20,7 @@ import trio
 from node.observe.log import Log
 from node.persistence.snapshot import PIECE_BYTES, SnapshotChild, SnapshotError, Snapshots, StreamPosition
 from node.replication.replicas import Replica
+from node.session.session import Session
 
 
 class Side(Protocol):
@@ -30,6 +31,7 @@ class Side(Protocol):
     def finish(self, replica: Replica, starts_on_ack: bool) -> None: ...
     def transfer_ended(self) -> None: ...
     def stall_timeout_s(self) -> float: ...
+    def abort(self, error: Exception, sessions: list[Session], /) -> None: ...
 
 
 class Transfer:
@@ -68,6 +70,8 @@ class Transfer:
             self._log.warning(f"SYNC failed. BGSAVE child returned an error: {failed}")
             for replica in self._left():
                 replica.session.transport.close(after_output=False)
+        except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
+            self._side.abort(failed, [replica.session for replica in self._left()])
         finally:
             self._side.transfer_ended()
             self._settle()

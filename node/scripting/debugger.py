@@ -56,6 +56,7 @@ class DebuggerDeps(NamedTuple):
     may_write: Callable[[], bool]  # whether nothing else holds writes back
     now_ms: Callable[[], int]
     settle: Callable[[], None]
+    report: Callable[[Exception, Session], None]  # logs and counts an internal error
 
 
 class _Debugged:
@@ -144,6 +145,8 @@ class Debugger:
             with debugged.scope:
                 async with trio.SocketStream(trio.socket.from_stdlib_socket(link)) as stream:
                     session.transport.send(await self._relay(debugged, stream))
+        except Exception as failed:  # noqa: BLE001  a bug costs only this client
+            self.deps.report(failed, session)
         finally:
             os.kill(pid, signal.SIGKILL)
             del self._debugged[session.id]

@@ -357,12 +357,12 @@ class Dispatcher:
     def _run_alone(self, session: Session, command: Command, argv: list[bytes]) -> bytes | Block:
         """Runs and times a command. Monitors are notified before a script, and after any other command."""
         monitor = self.monitor
-        if monitor is not None and command.runs_script:
-            monitor(session, command, argv)
         start_ns = perf_counter_ns()
         reply: bytes | Block
         self.running.append((command, argv))
         try:
+            if monitor is not None and command.runs_script:
+                monitor(session, command, argv)
             if self.run_command is None:
                 reply = command.run(session.call, argv)
             else:
@@ -371,18 +371,24 @@ class Dispatcher:
                 command.counts.failed += 1
         except CommandError as refused:
             reply = self._refused(command, refused)
+        except Exception as failed:  # noqa: BLE001  a bug costs only this client
+            command.counts.failed += 1
+            reply = self._count(self._after.containment.handler_failed(failed, session, command, argv))
         finally:
             self.running.pop()
         elapsed_ns = perf_counter_ns() - start_ns
         command.counts.add(elapsed_ns)
         if not self._after.in_unit:
             self._stats.commands_ns += elapsed_ns
-        if elapsed_ns >= self._timing.slow_ns:
-            tell_slow(self._timing, reply, session, command, argv, elapsed_ns)
-        if type(reply) is bytes and len(reply) >= self._look.from_bytes:
-            self._look.look(session, command, argv, elapsed_ns, len(reply))
-        if monitor is not None and not command.runs_script:
-            monitor(session, command, argv)
+        try:
+            if elapsed_ns >= self._timing.slow_ns:
+                tell_slow(self._timing, reply, session, command, argv, elapsed_ns)
+            if type(reply) is bytes and len(reply) >= self._look.from_bytes:
+                self._look.look(session, command, argv, elapsed_ns, len(reply))
+            if monitor is not None and not command.runs_script:
+                monitor(session, command, argv)
+        except Exception as failed:  # noqa: BLE001  the command's changes must still be applied
+            self._after.containment.observer_failed(failed)
         return reply
 
     def _refused(self, command: Command, refused: CommandError) -> bytes:

@@ -186,7 +186,7 @@ class Listener:
                 self._warned_s = time.monotonic()
                 self._deps.warn(f"Accepting client connection: {failed.strerror}")
             if failed.errno not in _OUT_OF_DESCRIPTORS or not self._turn_away():
-                self._pause()
+                self.pause()
         return True
 
     def _take(self, descriptor: int, address: bytes, local_address: bytes) -> None:
@@ -213,7 +213,8 @@ class Listener:
             os.close(self._reserve)
             self._reserve = None
 
-    def _pause(self) -> None:
+    def pause(self) -> None:
+        """Accepts nothing for a moment."""
         self._deps.watch(self.socket.fileno(), 0)
         self._deps.after(ACCEPT_PAUSE_MS, self._resume)
 

@@ -13,10 +13,14 @@ command is not wrapped, and an empty unit propagates nothing.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
 
 from node.keyspace.changes import Change, Changes, Sink
 from node.registry.registry import Command
 from node.session.session import Session
+
+if TYPE_CHECKING:
+    from node.server.containment import Containment
 
 Watcher = Callable[[list[Change]], None]
 
@@ -32,6 +36,8 @@ class After:
     Propagated commands go to `sinks`. `files` are the sinks that write a file; `propagate_to_replicas` skips
     them.
     """
+
+    containment: Containment  # set before the first command; the data plane finds it here too
 
     def __init__(self, changes: Changes, serve_waiting: Callable[[], None]) -> None:
         self.changes = changes
@@ -99,7 +105,13 @@ class After:
                 self._unit.append((db_index, words, self.receivers))
             return
         for sink in self.sinks:
+            self._feed(sink, db_index, words)
+
+    def _feed(self, sink: Sink, db_index: int, words: list[bytes]) -> None:
+        try:
             sink(db_index, words)
+        except Exception as failed:  # noqa: BLE001  the change must not be skipped, whatever the cause
+            self.containment.propagation_failed(failed)
 
     def propagate_to_replicas(self, db_index: int, words: list[bytes]) -> None:
         """Propagates a command that changes nothing, and so is written to no file."""
@@ -109,7 +121,7 @@ class After:
             return
         for sink in self.sinks:
             if sink not in self.files:
-                sink(db_index, words)
+                self._feed(sink, db_index, words)
 
     @property
     def in_unit(self) -> bool:
@@ -144,15 +156,22 @@ class After:
             if len(commands) > 1:
                 commands = [(commands[0][0], _MULTI), *commands, (commands[-1][0], _EXEC)]
             for db_index, words in commands:
-                sink(db_index, words)
+                self._feed(sink, db_index, words)
 
     def notice_in_unit(self, log: list[Change], notified: Watcher | None) -> None:
         """Notifies watchers, except `notified`, of changes that the data plane propagates itself."""
         for watcher in self.watchers.copy():
             if watcher is not notified:
-                watcher(log)
+                self.notify(watcher, log)
 
     def _watch(self) -> None:
         for watcher in self.watchers.copy():  # a watcher with nothing left to watch removes itself
-            watcher(self.changes.log)
+            self.notify(watcher, self.changes.log)
         self.changes.clear()
+
+    def notify(self, watcher: Watcher, log: list[Change]) -> None:
+        """Calls one watcher. A bug in it affects neither propagation nor the other watchers."""
+        try:
+            watcher(log)
+        except Exception as failed:  # noqa: BLE001
+            self.containment.observer_failed(failed)

@@ -34,6 +34,7 @@ from node.server.idleness import Idleness
 if TYPE_CHECKING:
     from node.compiled.io_threads import IoThreads
     from node.compiled.sockets import Sockets
+    from node.server.containment import Containment
 
 SLICE_S = 0.002
 PUSHES_S = 0.001
@@ -59,7 +60,9 @@ class Reactor:
     runs before replies are sent.
     """
 
-    sockets: Sockets  # set before the first turn
+    # Both are set before the first turn.
+    sockets: Sockets
+    containment: Containment
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -73,6 +76,7 @@ class Reactor:
         self._alarm = -1
         self._alarmed = False
         self._in_turn = False
+        self.is_pumping = False
         self._resumed: list[Connection] = []
         self._late: list[tuple[int, Source | None, int]] = []  # events that a turn had no time for
         self.before_turn: list[Callable[[], None]] = []
@@ -196,13 +200,23 @@ class Reactor:
 
     def pump(self, skip: int) -> None:
         """Serves all ready sockets except `skip`, whose command is running: it is not read or written."""
+        self.is_pumping = True
+        try:
+            self._pump(skip)
+        finally:
+            self.is_pumping = False
+
+    def _pump(self, skip: int) -> None:
         self._clock.update()
         sources = self.sources
         for fd, mask in self._epoll.poll(0, MAX_EVENTS):
             source = sources.get(fd)
             if source is None or fd == skip:
                 continue
-            self._serve(fd, source, mask)
+            try:
+                self._serve(fd, source, mask)
+            except Exception as failed:  # noqa: BLE001  a bug costs only this client
+                self.containment.source_failed(failed, source)
         if self.io_threads is not None:
             self.sockets.serve_handed_in(sources)
         held, self.with_output[:] = _apart(self.with_output, skip)
@@ -265,7 +279,10 @@ class Reactor:
         while self._resumed:
             resumed, self._resumed = self._resumed, []
             for connection in resumed:
-                connection.go_on()
+                try:
+                    connection.go_on()
+                except Exception as failed:  # noqa: BLE001  a bug costs only this client
+                    self.containment.source_failed(failed, connection)
 
 
 def _apart(connections: Iterable[Connection], fd: int) -> tuple[list[Connection], list[Connection]]:

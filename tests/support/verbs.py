@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from internal_errors import reporting
+
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 120.0  # a machine may be shared by many
 
@@ -19,7 +21,7 @@ def begun(ctl: Any, *words: str, **env: str) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(
         [sys.executable, "-m", "ctl.cli", ctl.group, *words],
         cwd=ROOT,
-        env={"PATH": "/usr/bin:/bin", **ctl.environment, **env},
+        env={"PATH": "/usr/bin:/bin", **reporting(), **ctl.environment, **env},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,

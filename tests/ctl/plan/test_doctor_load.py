@@ -69,6 +69,7 @@ def test_fragmentation_counts_where_it_is_more_than_the_program_itself(
         ({"evicted_keys": "5", "maxmemory_policy": "allkeys-lru"}, ("evictions", "info")),
         ({"evicted_keys": "5", "maxmemory_policy": "volatile-ttl"}, ("evictions", "warning")),
         ({"rejected_connections": "1"}, ("rejected-connections", "warning")),
+        ({"internal_errors": "1"}, ("internal-errors", "warning")),
         ({"connected_clients": "81", "maxclients": "100"}, ("clients-near-limit", "warning")),
         ({"latest_fork_usec": "1000000"}, ("slow-fork", "warning")),
         ({"latest_fork_usec": "999999"}, ("slow-fork", "info")),

@@ -95,7 +95,7 @@ async def ask(node, nursery):
     """Sends bytes to the endpoint; everything it answers."""
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
     port = listener.getsockname()[1]
-    nursery.start_soon(serve_metrics, [listener], node.metrics)
+    nursery.start_soon(serve_metrics, [listener], node.metrics, node.errors.report)
 
     async def send(data: bytes) -> bytes:
         with trio.fail_after(10):
@@ -139,7 +139,7 @@ async def test_who_says_nothing_is_cut_off_and_others_are_served(ask, monkeypatc
 async def test_the_places_are_bounded(ask, monkeypatch, node, nursery):
     monkeypatch.setattr(metrics_http, "CLIENTS_MAX", 1)
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
-    nursery.start_soon(serve_metrics, [listener], node.metrics)
+    nursery.start_soon(serve_metrics, [listener], node.metrics, node.errors.report)
     address = listener.getsockname()
     with trio.fail_after(10):
         async with (

@@ -25,7 +25,7 @@ class Surroundings:
         self.config = Config()
         clock = Clock()
         self.timers = Timers(clock, lambda: None)
-        self.clients = Clients(clock, Guards(), self.timers)
+        self.clients = Clients(clock, Guards(), self.timers, pytest.fail)
         self.lagging: list[str] = []
         self.failure = ""
         self.is_first_file_coming = False

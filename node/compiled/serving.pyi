@@ -1,0 +1,5 @@
+from typing import Any
+
+from node.compiled.plane import Plane
+
+def being_served(plane: Plane) -> tuple[Any, Any]: ...

@@ -1,0 +1,170 @@
+"""Contains a bug in serving one client, so that it costs that client its connection and nothing more.
+
+An unexpected exception is caught as close to its origin as possible, because little state needs repair there:
+
+- in a handler, or in the retry of a blocked command: the client gets an error reply and is then closed;
+- in code that only observes a command (MONITOR, the slow log, notifications): the command completes, and its
+  client is then closed;
+- in a timer or task that works for blocked clients: `Clients.abort`;
+- anywhere else between a client's socket and its replies: the reactor closes the connection at once.
+
+A handler that failed may have changed keys, and replaying its request would not repeat just those changes. So
+the keys are propagated as they are now, each as a RESTORE or a DEL.
+
+The node stops if memory, the AOF and replicas may disagree. docs/operations.md lists those cases.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from gossip.slots import key_slot
+from node.clients.pushes import Pushes
+from node.clients.registry import INTERNAL_ERROR, Clients
+from node.compiled.serving import being_served
+from node.keyspace.changes import EventClass
+from node.observe.internal_errors import InternalErrors
+from node.rdb.value import dump_payload
+from node.registry.registry import Command
+from node.registry.spec import Flag
+from node.server.connection import Connection
+from node.server.listen import Listener
+from node.server.propagation import After
+from node.server.reactor import Reactor, Source
+from node.server.tcp_ports import Handshake
+from node.session.call import Call
+from node.session.session import Session
+
+if TYPE_CHECKING:
+    from sys import UnraisableHookArgs
+
+    from node.compiled.plane import Plane
+
+_RELOADS = ([b"DEBUG", b"RELOAD"], [b"DEBUG", b"LOADAOF"])
+
+
+class Containment:
+    """One per node. Each method takes an exception that its caller has just caught."""
+
+    def __init__(
+        self,
+        errors: InternalErrors,
+        clients: Clients,
+        pushes: Pushes,
+        after: After,
+        reactor: Reactor,
+        plane: Plane,
+    ) -> None:
+        self._errors = errors
+        self._clients = clients
+        self._pushes = pushes
+        self._after = after
+        self._reactor = reactor
+        self._plane = plane
+
+    def handler_failed(
+        self, error: Exception, session: Session, command: Command, argv: list[bytes]
+    ) -> bytes:
+        """Returns the command's reply. The caller must apply its changes as usual."""
+        if session.from_primary:
+            self._errors.stop(error, "while applying the primary's stream or the append-only file")
+        if (command.is_write and not command.has_keys) or [word.upper() for word in argv[:2]] in _RELOADS:
+            self._errors.stop(error, f"in {command.name.decode()}, which may have changed any data")
+        self._clients.abort(error, [session])
+        if command.is_write:
+            with suppress(ValueError):  # the arguments name no keys, so the handler has changed none
+                for position, _ in command.keys_of(argv):
+                    session.call.changed(EventClass.GENERIC, b"", argv[position])
+        self._rewrite_as_values(session.call)
+        return INTERNAL_ERROR
+
+    def retry_failed(self, error: Exception, session: Session, argv: list[bytes]) -> None:
+        """A blocked command was being retried. Afterwards its client is no longer blocked."""
+        if session.last_command is None:
+            raise error
+        self._pushes.behind.clear()
+        self.handler_failed(error, session, session.last_command, argv)
+        self._after.apply_waited(session, argv)
+
+    def observer_failed(self, error: BaseException) -> None:
+        """The running command is not affected, and continues."""
+        self._clients.abort(error, [self._pushes.current or being_served(self._plane)[0]])
+
+    def propagation_failed(self, error: Exception) -> None:
+        self._errors.stop(error, "while propagating changes")
+
+    def source_failed(self, error: Exception, source: Source) -> None:
+        """The reactor was serving `source`; all code that ran for it has been unwound."""
+        if isinstance(source, Handshake):  # its connection may have replaced it
+            source = self._reactor.sources.get(source.socket.fileno(), source)
+        if isinstance(source, Connection):
+            self._connection_failed(error, source)
+        elif isinstance(source, Handshake):
+            self._errors.report(error)
+            source.end("internal error")
+            source.socket.close()
+        elif isinstance(source, Listener):
+            self._errors.report(error)
+            source.pause()
+        else:
+            raise error
+
+    def _connection_failed(self, error: Exception, connection: Connection) -> None:
+        session, after, pushes = connection.session, self._after, self._pushes
+        if after.in_unit and not self._reactor.is_pumping:
+            self.propagation_failed(error)
+        self._errors.report(error, session)
+        pushes.current = None
+        pushes.held.clear()
+        if after.changes.log:
+            self._rewrite_as_values(session.call)
+            after.apply_waited(session, [])
+            after.serve_waiting()
+        connection.fail("internal error")
+
+    def _rewrite_as_values(self, call: Call) -> None:
+        """Arranges for each key in the log of changes to be propagated with its current value."""
+        changes = call.changes
+        if not (changes.log and changes.sinks):
+            return
+        try:
+            changed = dict.fromkeys((index, key) for _, _, key, index in changes.log)
+            changes.rewritten = [(index, _recreating(call, index, key)) for index, key in changed]
+        except Exception as failed:  # noqa: BLE001  the changes must not be skipped, whatever the cause
+            self.propagation_failed(failed)
+
+    def unraisable(self, event: UnraisableHookArgs) -> None:
+        """For `sys.unraisablehook`: compiled code has abandoned a function that cannot raise, and goes on.
+
+        In the engine, that may have skipped a step of a write that is propagated in full.
+        """
+        error = event.exc_value or event.exc_type()
+        session, command = self._current()
+        is_read = command is not None and command.flags & Flag.READONLY
+        if isinstance(error, MemoryError):  # nothing can be raised from here
+            error = RuntimeError(f"out of memory in {event.object!r}")
+        if isinstance(event.object, str) and event.object.startswith("node.engine.") and not is_read:
+            self._errors.stop(error, f"in {event.object}, which may have left a change incomplete")
+        self._clients.abort(error, [session])
+
+    def _current(self) -> tuple[Session | None, Command | None]:
+        """The client that is being served, and its command."""
+        session = self._pushes.waiter or self._pushes.current
+        return being_served(self._plane) if session is None else (session, session.last_command)
+
+
+def _recreating(call: Call, index: int, key: bytes) -> list[bytes]:
+    """The command that gives `key` of database `index` its current value and expiry, or removes it."""
+    database = call.databases[index]
+    value = database.peek(key, key_slot(key), call.now_ms)
+    if value is None:
+        return [b"DEL", key]
+    return [
+        b"RESTORE",
+        key,
+        b"%d" % (database.deadline(key) or 0),
+        dump_payload(value),
+        b"REPLACE",
+        b"ABSTTL",
+    ]

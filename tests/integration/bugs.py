@@ -1,0 +1,52 @@
+"""A module that injects bugs into the node that loads it."""
+
+from __future__ import annotations
+
+import pkgutil
+import sys
+from typing import Any
+
+from node.keyspace.changes import EventClass
+from node.modules.api import BLOCKING, OK, RW, WRITE, Block, Call, command, key
+
+ABOUT: dict[str, Any] = {"group": "module", "since": "1.0.0", "complexity": "O(1)"}
+
+
+def _fail(*_arguments: object, **_options: object) -> Any:
+    raise RuntimeError("an injected bug")
+
+
+def _fail_once(*_arguments: object, **_options: object) -> None:
+    """Runs with the globals of the function that it replaces."""
+    import sys
+
+    function, code, spared_calls = sys.broken  # type: ignore[attr-defined]
+    if next(spared_calls, None) is None:
+        function.__code__ = code
+        raise RuntimeError("an injected bug")
+
+
+@command(b"BUG.BREAK", arity=3, **ABOUT)
+def break_function(_call: Call, argv: list[bytes]) -> bytes:
+    """Makes a Python function skip some calls and fail in the next, also where it is already bound."""
+    function = pkgutil.resolve_name(argv[1].decode())
+    sys.broken = function, function.__code__, iter(range(int(argv[2])))  # type: ignore[attr-defined]
+    function.__code__ = _fail_once.__code__
+    return OK
+
+
+@command(b"BUG.HALF", arity=4, flags=WRITE, keys=[key(1, RW), key(2, RW), key(3, RW)], **ABOUT)
+def half(call: Call, argv: list[bytes]) -> bytes:
+    """Removes two of three keys, records only the first removal, and fails."""
+    call.remove(argv[1])
+    call.changed(EventClass.GENERIC, b"del", argv[1])
+    call.remove(argv[2])
+    return _fail()
+
+
+@command(b"BUG.WAIT", arity=2, flags=BLOCKING, **ABOUT)
+def wait(call: Call, argv: list[bytes]) -> Block:
+    """Blocks, and fails at the time-out or (CANCEL) when the wait ends in any way."""
+    if argv[1] == b"CANCEL":
+        return Block(b"bug", None, lambda: OK, _fail)
+    return Block(b"bug", call.now_ms + 1, _fail, lambda: None)

@@ -1,0 +1,384 @@
+"""A bug in serving a client costs that client its connection. The node, its data and other clients are not
+affected, and the AOF and replicas stay equal to it. The module in bugs.py injects the bugs.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import ssl
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import hiredis
+import pytest
+
+from waiting import wait_until
+
+pytestmark = pytest.mark.internal_errors
+
+HERE = Path(__file__).parent
+OPTIONS = ("--loadmodule", str(HERE / "bugs.py"), "--enable-debug-command", "yes", "--appendonly", "yes")
+ERROR = "ERR Internal error; the server's log has the details"
+SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
+SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
+MODULE_FAILURE = "node.modules.loader:described"  # turns a module's exception into an error reply
+
+Start = Callable[..., Any]
+
+
+def packed(*requests: str) -> bytes:
+    return b"".join(hiredis.pack_command(tuple(request.split())) for request in requests)
+
+
+def field(client: Any, name: str) -> str:
+    return str(client.call("INFO").decode().partition(f"\n{name}:")[2].split()[0])
+
+
+class Subject:
+    """A node with an AOF. `victim` runs into the bug, and `other` must not notice."""
+
+    def __init__(self, start: Start, *options: str) -> None:
+        self._start = start
+        self.node = start(*OPTIONS, *options)
+        self.victim, self.other = self.node.connect(), self.node.connect()
+        self.replica: Any = None
+        assert self.victim.call("SET", "kept", "v") == b"OK"
+
+    def add_replica(self) -> Any:
+        node = self._start(*OPTIONS, "--replicaof", "127.0.0.1", str(self.node.port))
+        self.replica = node.connect()
+        wait_until(lambda: self.replica.call("GET", "kept") == b"v", "the replica is in sync")
+        return node
+
+    def break_once(self, function: str, after: int = 0) -> None:
+        """The function returns None `after` times, then fails once, and then works again."""
+        assert self.other.call("BUG.BREAK", function, after) == b"OK"
+
+    def wait_until_blocked(self, count: int = 1) -> None:
+        wait_until(lambda: field(self.other, "blocked_clients") == str(count), "the client is blocked")
+
+    def check(self) -> None:
+        """The node has survived one internal error, and all copies of its data agree."""
+        other = self.other
+        wait_until(lambda: field(other, "internal_errors") == "1", "the error is counted")
+        assert "Traceback (most recent call last)" in self.node.logged()
+        assert "RuntimeError: an injected bug" in self.node.logged()
+        assert (other.call("GET", "kept"), other.call("INCR", "afterwards")) == (b"v", 1)
+        digest = other.call("DEBUG", "DIGEST")
+        if self.replica is not None:
+            assert other.call("WAIT", 1, 0) == 1
+            assert self.replica.call("DEBUG", "DIGEST") == digest
+            assert field(other, "sync_full") == "1"
+        assert other.call("DEBUG", "LOADAOF") == b"OK"
+        assert other.call("DEBUG", "DIGEST") == digest
+        assert (field(other, "internal_errors"), field(other, "unexpected_error_replies")) == ("1", "0")
+
+
+@pytest.fixture
+def subject(shoal_node: Start) -> Subject:
+    return Subject(shoal_node)
+
+
+# Commands
+
+
+def test_a_handler_fails(subject: Subject) -> None:
+    number = subject.victim.call("CLIENT", "ID")
+    subject.break_once("node.values.shoal_art:draw")
+    assert subject.victim.lines(packed("INCR n", "LOLWUT", "CLIENT ID")) == [1, ERROR]
+    assert f"Internal error while serving client id={number} addr=127.0.0.1:" in subject.node.logged()
+    assert "cmd=lolwut" in subject.node.logged()
+    subject.check()
+    subject.other.call("CONFIG", "RESETSTAT")
+    assert field(subject.other, "internal_errors") == "0"
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [
+        packed("BUG.HALF a b c"),
+        packed("MULTI", "INCR n", "BUG.HALF a b c", "RPUSH a new", "EXEC"),
+        hiredis.pack_command(("EVAL", "redis.call('INCR', 'n') redis.call('BUG.HALF', 'a', 'b', 'c')", 0)),
+    ],
+    ids=["alone", "in a transaction", "in a script"],
+)
+def test_the_changes_of_a_half_done_command_are_propagated(subject: Subject, requests: bytes) -> None:
+    subject.add_replica()
+    for request in ("SET a 1", "SET b 1", "RPUSH c x y", "EXPIRE c 1000"):
+        subject.other.call(*request.split())
+    subject.break_once(MODULE_FAILURE)
+    assert ERROR in str(subject.victim.lines(requests))
+    subject.check()
+    assert subject.replica.call("EXISTS", "b") == 0
+    assert subject.replica.call("PEXPIRETIME", "c") == subject.other.call("PEXPIRETIME", "c") > 0
+
+
+@pytest.mark.parametrize("threads", [False, True], ids=["main thread", "I/O threads"])
+@pytest.mark.parametrize(
+    "requests",
+    [
+        packed("INCR n", "RPUSH l a"),
+        packed("MULTI", "INCR n", "RPUSH l a", "EXEC"),
+        hiredis.pack_command(("EVAL", SCRIPT, 0)),
+        b"INCR n\r\n",
+    ],
+    ids=["pipeline", "transaction", "script", "inline"],
+)
+def test_a_write_is_propagated_although_the_slow_log_fails(
+    shoal_node: Start, threaded: list[str], requests: bytes, threads: bool
+) -> None:
+    subject = Subject(shoal_node, "--slowlog-log-slower-than", "0", *(threaded if threads else ()))
+    subject.victim.call("SCRIPT", "LOAD", SCRIPT)
+    subject.break_once(SLOW_LOG, after=1)
+    subject.victim.lines(requests)
+    subject.check()
+    assert subject.other.call("GET", "n") == b"1"
+
+
+@pytest.mark.parametrize(
+    ("function", "preparation"),
+    [
+        ("node.observe.monitor:Monitors.feed", "MONITOR"),
+        ("node.clients.notifications:Notifications._publish", "PSUBSCRIBE __key*"),
+        ("node.clients.pubsub:PubSub._deliver", "PSUBSCRIBE __key*"),
+        ("node.clients.transactions:Transactions._touch", "WATCH n"),
+    ],
+)
+def test_a_write_completes_although_a_watcher_fails(
+    shoal_node: Start, function: str, preparation: str
+) -> None:
+    subject = Subject(shoal_node, "--notify-keyspace-events", "KEA" if "SUB" in preparation else "")
+    subject.node.connect().call(*preparation.split())
+    subject.break_once(function, after=1 if preparation == "MONITOR" else 0)
+    assert subject.victim.lines(packed("INCR n")) == [1]
+    subject.check()
+
+
+def test_an_exception_that_compiled_code_cannot_raise(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--notify-keyspace-events", "Km")
+    subject.break_once("node.clients.notifications:Notifications._missed")
+    subject.victim.lines(packed("GET missing"))
+    subject.check()
+
+
+@pytest.mark.parametrize(
+    "function",
+    ["node.resp.request:RequestParser.feed", "node.server.dispatcher:Dispatcher.resolve"],
+)
+def test_a_request_fails_before_its_handler(subject: Subject, function: str) -> None:
+    subject.break_once(function)
+    assert subject.victim.lines(packed("INCR n") + b"NO-SUCH-COMMAND\r\n") == []
+    subject.check()
+
+
+def test_a_client_fails_while_a_slow_script_runs(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--busy-reply-threshold", "1")
+    looping = subject.node.connect()
+    subject.break_once("node.server.dispatcher:_unknown_command")
+    looping.send(hiredis.pack_command(("EVAL", "while true do end", 0)))
+    subject.node.wait_for_log("Slow script detected")
+    assert subject.victim.lines(packed("NO-SUCH-COMMAND")) == []
+    assert subject.other.call("SCRIPT", "KILL") == b"OK"
+    assert "killed" in str(looping.reply())
+    subject.check()
+
+
+# Blocked clients, and work done for them
+
+
+def test_a_blocked_client_fails_and_the_next_one_is_served(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--user", "worker", "on", "nopass", "~q", "+@all")
+    assert subject.victim.call("AUTH", "worker", "any") == b"OK"
+    subject.victim.send(packed("BLPOP q 0"))
+    subject.wait_until_blocked()
+    second = subject.node.connect()
+    second.send(packed("BLPOP q 0"))
+    subject.wait_until_blocked(2)
+    subject.break_once("node.acl.service:Acl.refusal_after_wait")
+    assert subject.other.call("RPUSH", "q", "job") == 1
+    assert (subject.victim.lines(b""), second.reply()) == ([ERROR], [b"q", b"job"])
+    subject.check()
+
+
+def test_a_blocked_client_fails_after_it_has_popped(subject: Subject) -> None:
+    subject.add_replica()
+    subject.victim.send(packed("BLMOVE q taken LEFT LEFT 0") + b"PING\r\n")
+    subject.wait_until_blocked()
+    subject.break_once("node.observe.closer_look:CloserLook.look_after_wait")
+    assert subject.other.call("RPUSH", "q", "first", "second") == 2
+    assert subject.victim.lines(b"") == [ERROR]
+    subject.check()
+    assert subject.replica.call("LRANGE", "taken", 0, -1) == [b"first"]
+
+
+def test_a_request_fails_when_its_client_is_resumed(subject: Subject) -> None:
+    subject.victim.send(b"BLPOP q 0\r\nNO-SUCH-COMMAND\r\n")
+    subject.wait_until_blocked()
+    subject.break_once("node.server.dispatcher:_unknown_command")
+    assert subject.other.call("RPUSH", "q", "job") == 1
+    assert subject.victim.is_closed()
+    subject.check()
+
+
+def test_a_time_out_fails(subject: Subject) -> None:
+    assert subject.victim.lines(packed("BUG.WAIT TIME-OUT")) == [ERROR]
+    subject.check()
+
+
+@pytest.mark.parametrize(
+    ("function", "request_"),
+    [
+        ("node.clients.long_replies:_Building.run_slice", "COMMAND DOCS"),
+        ("node.key_migration.service:Moving._attempts", "MIGRATE 127.0.0.1 {port} kept 1 1000"),
+    ],
+)
+def test_work_in_the_background_fails(subject: Subject, function: str, request_: str) -> None:
+    subject.break_once(function)
+    assert subject.victim.lines(packed(request_.format(port=subject.node.port))) == [ERROR]
+    assert subject.other.call("SET", "kept", "v") == b"OK"
+    subject.check()
+
+
+def test_loading_a_big_payload_fails(subject: Subject) -> None:
+    subject.other.call("SADD", "big", *(os.urandom(1000) for _ in range(1000)))
+    request = hiredis.pack_command(("RESTORE", "copy", 0, subject.other.call("DUMP", "big")))
+    subject.break_once("node.key_migration.loads:Loads._outcome")
+    assert subject.victim.lines(request) == [ERROR]
+    subject.check()
+
+
+def test_a_snapshot_for_a_replica_fails(subject: Subject) -> None:
+    subject.other.call("SET", "big", os.urandom(4 << 20))
+    subject.break_once("node.replication.transfer:Transfer._run")
+    subject.victim.send(packed("SYNC"))
+    assert subject.victim.is_closed()
+    subject.check()
+
+
+# Connecting, sending and closing
+
+
+def test_sending_fails(subject: Subject) -> None:
+    subject.break_once("node.server.connection:Connection.flush")
+    assert subject.victim.lines(packed("QUIT")) == []
+    subject.check()
+
+
+def test_a_service_fails_to_forget_a_client(subject: Subject) -> None:
+    subject.victim.call("MONITOR")
+    subject.break_once("node.clients.pubsub:PubSub.forget")
+    subject.victim.close()
+    subject.check()
+    assert field(subject.other, "connected_clients") == "1"
+
+
+def test_a_wait_fails_to_end_when_its_client_is_killed(subject: Subject) -> None:
+    number = subject.victim.call("CLIENT", "ID")
+    subject.victim.send(packed("BUG.WAIT CANCEL"))
+    subject.wait_until_blocked()
+    assert subject.other.call("CLIENT", "KILL", "ID", number) == 1
+    assert subject.victim.is_closed()
+    subject.check()
+
+
+@pytest.mark.parametrize("function", ["tls.contexts:Tls.for_client", "tls.contexts:Tls.names_of"])
+def test_accepting_a_client_fails(
+    shoal_node: Start,
+    tls_arguments: list[str],
+    certificates: Path,
+    free_port: Callable[[], int],
+    function: str,
+) -> None:
+    port = free_port()
+    subject = Subject(shoal_node, *tls_arguments, "--tls-port", str(port), "--tls-auth-clients", "no")
+    context = ssl.create_default_context(cafile=certificates / "ca.crt")
+
+    def ping() -> bytes:
+        try:
+            with (
+                socket.create_connection(("127.0.0.1", port), 60) as plain,
+                context.wrap_socket(plain, server_hostname="127.0.0.1") as secured,
+            ):
+                secured.sendall(b"PING\r\n")
+                return secured.recv(100)
+        except (ConnectionError, ssl.SSLError):
+            return b""
+
+    subject.break_once(f"node.{function}")
+    assert (ping(), ping()) == (b"", b"+PONG\r\n")
+    subject.check()
+
+
+def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
+    shoal_node: Start, free_port: Callable[[], int]
+) -> None:
+    port = free_port()
+    subject = Subject(shoal_node, "--metrics-port", str(port))
+    url, opener = (
+        f"http://127.0.0.1:{port}/metrics",
+        urllib.request.build_opener(urllib.request.ProxyHandler({})),
+    )
+    subject.break_once("node.observe.metrics_http:_reply")
+    with pytest.raises(ConnectionError):
+        opener.open(url, timeout=60)
+    with opener.open(url, timeout=60) as page:
+        assert b"\nredis_internal_errors_total 1\n" in page.read()
+    subject.check()
+
+
+# Where the data may be inconsistent
+
+
+@pytest.mark.parametrize(
+    ("function", "requests", "logged"),
+    [
+        ("node.persistence.aof.writer:AofWriter.feed_encoded", packed("INCR n"), "while propagating"),
+        ("node.persistence.aof.writer:AofWriter.feed", b"INCR n\r\n", "while propagating"),
+        ("node.server.server:Server._close_idle", b"", "outside any client's request"),
+        ("node.keyspace.database:Database.partition", packed("INCR n"), "in node.engine."),
+        ("node.keyspace.database:Database.clear", packed("FLUSHALL"), "in FLUSHALL"),
+        ("node.persistence.aof.replay:load_directory_now", packed("DEBUG LOADAOF"), "in DEBUG"),
+    ],
+    ids=["compiled propagation", "propagation", "cron", "engine", "keyless write", "reload"],
+)
+def test_the_node_stops_without_acknowledging_or_saving(
+    subject: Subject, function: str, requests: bytes, logged: str
+) -> None:
+    subject.break_once(function)
+    assert subject.victim.lines(requests) == []
+    assert subject.node.exit_status() == 1
+    assert f"Internal error {logged}" in subject.node.logged()
+    assert "RuntimeError: an injected bug" in subject.node.logged()
+    assert not (subject.node.directory / "dump.rdb").exists()
+
+
+def test_a_replica_stops_when_a_command_of_its_primary_fails(subject: Subject) -> None:
+    replica = subject.add_replica()
+    assert subject.replica.call("BUG.BREAK", "node.commands.server:_flush", 0) == b"OK"
+    assert subject.other.call("FLUSHALL") == b"OK"
+    assert replica.exit_status() == 1
+    assert "Internal error while applying the primary's stream" in replica.logged()
+
+
+# The test suite
+
+
+def test_other_tests_fail_on_an_internal_error(tmp_path: Path) -> None:
+    """Runs one of the tests above without the mark that exempts it."""
+    (tmp_path / "unmarking.py").write_text("def pytest_itemcollected(item): item.parent.own_markers.clear()")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    run = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "unmarking", f"{__file__}::test_a_time_out_fails"],
+        env={**environment, "PYTHONPATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert run.returncode == 1, run.stdout
+    assert "A node had an internal error" in run.stdout
+    assert "RuntimeError: an injected bug" in run.stdout
