@@ -2,7 +2,8 @@
 
 An unexpected exception is caught as close to its origin as possible, because little state needs repair there:
 
-- in a handler, or in the retry of a blocked command: the client gets an error reply and is then closed;
+- in a handler, or in the retry of a blocked command: the client gets an error reply and is then closed. A
+  transaction or script ends at that command;
 - in code that only observes a command (MONITOR, the slow log, notifications): the command completes, and its
   client is then closed;
 - in a timer or task that works for blocked clients: `Clients.abort`;
@@ -66,26 +67,35 @@ class Containment:
     def handler_failed(
         self, error: Exception, session: Session, command: Command, argv: list[bytes]
     ) -> bytes:
-        """Returns the command's reply. The caller must apply its changes as usual."""
-        if session.from_primary:
-            self._errors.stop(error, "while applying the primary's stream or the append-only file")
-        if (command.is_write and not command.has_keys) or [word.upper() for word in argv[:2]] in _RELOADS:
-            self._errors.stop(error, f"in {command.name.decode()}, which may have changed any data")
+        """Applies the command's changes, and returns its reply.
+
+        In a transaction or script, raises `error` instead. That ends the unit, whose own failure is reported.
+        """
+        self._salvage(error, session, command, argv)
+        if session.deny_blocking:
+            raise error
         self._clients.abort(error, [session])
-        if command.is_write:
-            with suppress(ValueError):  # the arguments name no keys, so the handler has changed none
-                for position, _ in command.keys_of(argv):
-                    session.call.changed(EventClass.GENERIC, b"", argv[position])
-        self._rewrite_as_values(session.call)
         return INTERNAL_ERROR
 
     def retry_failed(self, error: Exception, session: Session, argv: list[bytes]) -> None:
         """A blocked command was being retried. Afterwards its client is no longer blocked."""
         if session.last_command is None:
             raise error
+        self._salvage(error, session, session.last_command, argv)
         self._pushes.behind.clear()
-        self.handler_failed(error, session, session.last_command, argv)
-        self._after.apply_waited(session, argv)
+        self._clients.abort(error, [session])
+
+    def _salvage(self, error: Exception, session: Session, command: Command, argv: list[bytes]) -> None:
+        """Propagates whatever a failed command may have changed, or stops the node."""
+        if session.from_primary:
+            self._errors.stop(error, "while applying the primary's stream or the append-only file")
+        if (command.is_write and not command.has_keys) or [word.upper() for word in argv[:2]] in _RELOADS:
+            self._errors.stop(error, f"in {command.name.decode()}, which may have changed any data")
+        if command.is_write:
+            with suppress(ValueError):  # the arguments name no keys, so the handler has changed none
+                for position, _ in command.keys_of(argv):
+                    session.call.changed(EventClass.GENERIC, b"", argv[position])
+        self._apply_by_value(session)
 
     def observer_failed(self, error: BaseException) -> None:
         """The running command is not affected, and continues."""
@@ -117,22 +127,22 @@ class Containment:
         self._errors.report(error, session)
         pushes.current = None
         pushes.held.clear()
-        if after.changes.log:
-            self._rewrite_as_values(session.call)
-            after.apply_waited(session, [])
-            after.serve_waiting()
+        self._apply_by_value(session)
         connection.fail("internal error")
 
-    def _rewrite_as_values(self, call: Call) -> None:
-        """Arranges for each key in the log of changes to be propagated with its current value."""
-        changes = call.changes
-        if not (changes.log and changes.sinks):
+    def _apply_by_value(self, session: Session) -> None:
+        """Applies the log of changes, and propagates each of its keys with its current value."""
+        call, after, changes = session.call, self._after, self._after.changes
+        if not changes.log:
             return
         try:
-            changed = dict.fromkeys((index, key) for _, _, key, index in changes.log)
+            changed = dict.fromkeys((index, key) for _, _, key, index in changes.log if changes.sinks)
             changes.rewritten = [(index, _recreating(call, index, key)) for index, key in changed]
         except Exception as failed:  # noqa: BLE001  the changes must not be skipped, whatever the cause
             self.propagation_failed(failed)
+        after.apply_waited(session, [])
+        if not after.in_unit:
+            after.serve_waiting()
 
     def unraisable(self, event: UnraisableHookArgs) -> None:
         """For `sys.unraisablehook`: compiled code has abandoned a function that cannot raise, and goes on.

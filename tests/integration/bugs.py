@@ -6,8 +6,7 @@ import pkgutil
 import sys
 from typing import Any
 
-from node.keyspace.changes import EventClass
-from node.modules.api import BLOCKING, OK, RW, WRITE, Block, Call, command, key
+from node.modules.api import BLOCKING, OK, RW, WRITE, Block, Call, EventClass, command, key
 
 ABOUT: dict[str, Any] = {"group": "module", "since": "1.0.0", "complexity": "O(1)"}
 

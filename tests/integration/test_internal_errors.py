@@ -104,15 +104,17 @@ def test_a_handler_fails(subject: Subject) -> None:
         packed("BUG.HALF a b c"),
         packed("MULTI", "INCR n", "BUG.HALF a b c", "RPUSH a new", "EXEC"),
         hiredis.pack_command(("EVAL", "redis.call('INCR', 'n') redis.call('BUG.HALF', 'a', 'b', 'c')", 0)),
+        hiredis.pack_command(("EVAL", "while true do redis.pcall('BUG.HALF', 'a', 'b', 'c') end", 0)),
+        b"MULTI\r\nINCR n\r\nBUG.HALF a b c\r\nEXEC\r\n",
     ],
-    ids=["alone", "in a transaction", "in a script"],
+    ids=["alone", "in a transaction", "in a script", "in a script that catches errors", "inline"],
 )
 def test_the_changes_of_a_half_done_command_are_propagated(subject: Subject, requests: bytes) -> None:
     subject.add_replica()
     for request in ("SET a 1", "SET b 1", "RPUSH c x y", "EXPIRE c 1000"):
         subject.other.call(*request.split())
     subject.break_once(MODULE_FAILURE)
-    assert ERROR in str(subject.victim.lines(requests))
+    subject.victim.lines(requests)
     subject.check()
     assert subject.replica.call("EXISTS", "b") == 0
     assert subject.replica.call("PEXPIRETIME", "c") == subject.other.call("PEXPIRETIME", "c") > 0

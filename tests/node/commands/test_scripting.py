@@ -288,13 +288,15 @@ def test_shutdown_ends_a_script_that_wrote_and_nobody_is_told(
     assert meddler.replies[0] == BUSY
 
 
-def test_an_exception_of_ours_goes_through(node: Any, client: Any) -> None:
+@pytest.mark.internal_errors
+def test_a_script_cannot_catch_an_internal_error(node: Any, client: Any) -> None:
     def broken(_call: object, _argv: object) -> bytes:
         raise AssertionError("a bug")
 
     node.table.lookup(b"ECHO").run = broken  # which no compiled code runs in its place
-    with pytest.raises(AssertionError, match="a bug"):
+    with pytest.raises(hiredis.ReplyError, match="Internal error"):
         client.call("EVAL", "while true do pcall(redis.call, 'ECHO', 'a') end", 0)
+    assert (node.stats.internal_errors, client.transport.closed) == (1, True)
     assert client.call("EVAL", "return 1", 0) == 1
 
 
