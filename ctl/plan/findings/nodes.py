@@ -12,10 +12,10 @@ from ctl.snapshot import ClusterSnapshot, Member, NodeView
 
 
 def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
-    """A node that is down is an error only while it has slots: otherwise all data is still served."""
+    """A node that is down is an error, except a primary without slots: its fail-over has finished."""
     snapshot = inspection.snapshot
     for member in snapshot.members:
-        severity: Severity = "error" if member.line.slots else "warning"
+        severity: Severity = "warning" if member.is_primary and not member.line.slots else "error"
         if member.failed_by:
             explanation, action = _if_failed(snapshot, member)
             accusers = count(len(member.failed_by), "node")

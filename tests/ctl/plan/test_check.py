@@ -39,7 +39,7 @@ def test_a_failed_node_is_an_error_that_says_what_will_happen(clusters: Any) -> 
     assert "unavailable until it is back" in found.explanation
 
 
-def test_an_unreachable_replica_leaves_its_primary_without_one(clusters: Any) -> None:
+def test_an_unreachable_node_is_an_error(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[5].answers = False
     found = codes(clusters.build(*specs))
@@ -158,8 +158,6 @@ def test_the_word_for_a_cluster_follows_the_gravest_finding(clusters: Any) -> No
     assert condition(clusters.build(*specs, edit={("a", "b"): {"flags": {"fail?"}}})) == "warning"
     dead = {(viewer, "x"): {"flags": {"fail"}} for viewer in "abcyz"}
     specs[3].answers = False
-    assert condition(clusters.build(*specs, edit=dead)) == "warning", "all slots are served"
-    specs[1].answers = False
     assert condition(clusters.build(*specs, edit=dead)) == "error"
     specs[0].info["cluster_state"] = "fail"
     assert condition(clusters.build(*specs, edit=dead)) == "fail"

@@ -133,7 +133,7 @@ def test_replicas_and_nodes_are_looked_at_as_check_does_gravest_first(clusters: 
     specs[0].info = {"rdb_last_bgsave_status": "err"}
     specs[4].answers = False
     found = diagnose(Examination(Inspection(clusters.build(*specs))))
-    assert [each.code for each in found] == ["bgsave-failed", "unreachable", "no-replica", "no-replica"]
+    assert [each.code for each in found] == ["unreachable", "bgsave-failed", "no-replica", "no-replica"]
 
 
 def test_what_holds_everywhere_is_told_once(clusters: Any) -> None:
