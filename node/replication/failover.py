@@ -116,7 +116,7 @@ class Failover:
         self._target = options.target
         self.state = FailoverState.WAITING
         if options.timeout_ms is not None:
-            end_ms = self._clock.steady_ms + options.timeout_ms
+            end_ms = self._clock.steady_after(options.timeout_ms)
             self._timer = self._timers.at(end_ms, lambda: self._time_out(options.force))
         self._log.notice(f"FAILOVER requested to {self._named()}.")
         self._clients.pause(_REASON, INT64_MAX, all_commands=False)

@@ -85,6 +85,14 @@ def test_given_up_after_the_time(node: Node, client: Any, replica: Any, advance:
     assert node.replication.is_primary
 
 
+def test_the_largest_timeout_is_accepted(node: Node, client: Any, replica: Any) -> None:
+    replica.full_sync()
+    client.call("SET", "k", "v")
+    assert client.call("FAILOVER", "TIMEOUT", 2**63 - 1) == b"OK"
+    begin(node)
+    assert state(node) is not FailoverState.NONE
+
+
 def test_force_asks_after_the_time(node: Node, client: Any, replica: Any, advance: Any) -> None:
     replica.full_sync()
     client.call("SET", "k", "v")
