@@ -9,23 +9,17 @@ Source: the Redis cluster specification, "Key distribution model" and "Hash tags
 
 from __future__ import annotations
 
-from binascii import crc_hqx
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 
 import crcmod
-from crcmod.crcmod import _usingExtension
 
 SLOT_COUNT = 16384
 TAG_START = ord("{")
 """An integer, because `in` finds it in bytes seven times as fast as a one-byte string."""
 
-crc16: Callable[[bytes, int], int] = (
-    crcmod.mkCrcFun(0x11021, initCrc=0, rev=False) if _usingExtension else crc_hqx
-)
-"""CRC16 (XMODEM) of data, from a start value. Installed without a compiler, crcmod loops over the bytes in
-Python, and a long key would block a node; the standard library has the same CRC.
-"""
+crc16: Callable[[bytes, int], int] = crcmod.mkCrcFun(0x11021, initCrc=0, rev=False)
+"""CRC16 (XMODEM) of data, from a start value."""
 
 
 def key_slot(key: bytes) -> int:

@@ -21,10 +21,10 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from ctl.execute.checksum import crc64
 from ctl.plan.import_rare import ARRAY, EXPIRING_FIELDS
 from node.rdb import file as records
 from node.rdb import foreign
+from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError, RdbTruncatedError
 from node.rdb.file import DATABASE_MAX, HEADER_BYTES
 from node.rdb.primitives import INT8, INT16, INT32, LENGTH_32, LENGTH_64, LZF, Reader

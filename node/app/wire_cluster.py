@@ -7,11 +7,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gossip.settings import StreamState
-from gossip.slots import SlotSet, key_slot
+from gossip.slots import SlotSet
 from node.base.clock import Clock
 from node.clients.blocking import Blocking
 from node.cluster.routing import Router
 from node.cluster.service import ClusterDeps
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.registry import Command

@@ -19,12 +19,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.timers import Timers
 from node.clients.pushes import Pushes
 from node.clients.registry import Clients
 from node.compiled.waiting import Queues
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, Changes
 from node.observe.info import Size, Sources
 from node.session.call import Call

@@ -20,12 +20,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.timers import Timers
 from node.clients.pubsub_patterns import Patterns
 from node.clients.pushes import Pushes
 from node.clients.registry import POSTPONED, Clients
+from node.engine.crc16 import key_slot
 from node.observe.info import Size, Sources
 from node.resp.encode import RESP3, bulk, integer
 from node.session.session import Block, Session

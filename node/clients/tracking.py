@@ -34,7 +34,6 @@ import time
 from collections.abc import Callable
 from itertools import pairwise
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.timers import Timers
@@ -43,6 +42,7 @@ from node.clients.registry import Clients
 from node.compiled.invalidation import Invalidation
 from node.config import table as directives
 from node.config.config import Config
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change
 from node.observe.info import Of, Size, Sources
 from node.registry.registry import Command

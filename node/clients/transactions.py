@@ -22,9 +22,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass
 from node.keyspace.database import Database
 from node.observe.info import Size, Sources

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from gossip.errors import ClusterError
 from gossip.member import Member
-from gossip.slots import key_slot
 from node.base.errors import CommandError
 from node.cluster import views
 from node.cluster.endpoints import Audience, audience
 from node.cluster.routing import copy_error
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
+from node.engine.crc16 import key_slot
 from node.registry.args import integer
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FAST, LOADING, STALE, command, container

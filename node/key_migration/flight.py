@@ -15,9 +15,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
-from gossip.slots import key_slot
 from node.base.guards import Guard, Guards
 from node.clients.registry import POSTPONED, Clients
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass
 from node.registry.keyspec import KeyFlag
 from node.registry.registry import Command

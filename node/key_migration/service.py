@@ -19,11 +19,11 @@ from typing import NamedTuple
 
 import trio
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.timers import next_second
 from node.clients.registry import Clients
+from node.engine.crc16 import key_slot
 from node.engine.disposal import UNLINKED
 from node.engine.streams.object import Stream
 from node.key_migration.flight import KeysInFlight

@@ -30,9 +30,9 @@ from collections.abc import Callable
 from itertools import islice
 from typing import NamedTuple
 
-from gossip.slots import key_slot
 from node.compiled.use_clock import UseClock
 from node.compiled.victims import Pool
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Database
 
 POOL_KEYS = 16

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import sys
 
-from gossip.slots import key_slot
 from node.compiled.table import Table
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, Value
 
 

@@ -30,10 +30,10 @@ import random
 import time
 from collections.abc import Callable
 
-from gossip.slots import key_slot
 from node.base.guards import Guard, Guards
 from node.config import table as directives
 from node.config.config import Config
+from node.engine.crc16 import key_slot
 from node.engine.disposal import EVICTED
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database

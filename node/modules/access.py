@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
-from gossip.slots import key_slot
 from node.base.integers import INT64_MAX, INT64_MIN
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
 from node.modules.values import BY_TYPE_NAME, Hash

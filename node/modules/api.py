@@ -5,8 +5,8 @@ These names are stable; other parts of the node may change with any version.
 
 from __future__ import annotations
 
-from gossip.slots import key_slot
 from node.base.errors import CommandError
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import EventClass
 from node.modules.access import ModuleCall as Call
 from node.modules.native import Commands

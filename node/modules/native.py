@@ -12,8 +12,8 @@ from typing import Any
 
 import hiredis
 
-from gossip.slots import key_slot
 from node.base.errors import CommandError
+from node.engine.crc16 import key_slot
 from node.modules.access import ModuleCall
 from node.modules.writes import WRITES, MisuseError
 from node.registry.registry import Command, Table

@@ -18,11 +18,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.compiled.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass
 from node.keyspace.database import Database
 from node.registry.registry import Command, Runner, Table

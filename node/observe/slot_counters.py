@@ -13,7 +13,8 @@ import time
 from array import array
 from collections.abc import Callable
 
-from gossip.slots import SLOT_COUNT, key_slot
+from gossip.slots import SLOT_COUNT
+from node.engine.crc16 import key_slot
 from node.registry.registry import Command
 from node.resp.request import wire_length
 from node.session.session import Session

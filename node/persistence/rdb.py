@@ -16,9 +16,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from gossip.slots import key_slot
 from node.base.plurals import plural
 from node.compiled.rdb_loader import adopt_keys
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Database
 from node.observe.access import Accesses
 from node.observe.log import Log

@@ -24,8 +24,8 @@ from typing import Protocol
 
 import trio
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Policy
 from node.registry.registry import Command, Table
 from node.replication.refusals import Refusals, StreamError

@@ -24,11 +24,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from gossip.slots import key_slot
 from node.base.errors import CommandError
 from node.base.guards import Guard, Guards
 from node.config.config import Config
 from node.config.table import BUSY_REPLY_THRESHOLD
+from node.engine.crc16 import key_slot
 from node.keyspace.database import Database
 from node.observe.log import Log
 from node.observe.stats import Stats

@@ -20,10 +20,10 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from gossip.slots import key_slot
 from node.clients.pushes import Pushes
 from node.clients.registry import INTERNAL_ERROR, Clients
 from node.compiled.serving import being_served
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import EventClass
 from node.observe.internal_errors import InternalErrors
 from node.rdb.value import dump_payload

@@ -15,13 +15,13 @@ from contextlib import contextmanager
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.guards import Guards
 from node.clients.pushes import Pushes
 from node.compiled import natives, stream
 from node.compiled.waiting import tell_slow
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.observe.closer_look import CloserLook
 from node.observe.commandstats import Timing

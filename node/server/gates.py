@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from gossip.slots import key_slot
 from node.acl.service import Acl
 from node.base.guards import Guard, Guards
 from node.clients.registry import Clients
+from node.engine.crc16 import key_slot
 from node.key_migration.flight import KeysInFlight
 from node.registry.registry import Command
 from node.registry.spec import Flag

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossip.slots import key_slot
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes, EventClass
 from node.keyspace.database import Database, Value
 from node.resp.encode import RESP2, Encoder

@@ -13,10 +13,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from gossip.slots import SLOT_COUNT, SlotSet, key_slot
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.compiled.slot_runs import run_ordinary
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.registry.registry import Command, Table

@@ -13,15 +13,15 @@ record is read up to the one before.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict, fields
 from pathlib import Path
 from typing import Any
 
+import crcmod
 import msgpack
 
 from ctl.errors import CtlError
-from ctl.execute.checksum import crc64
 from ctl.plan.drill import Outline
 from ctl.plan.drill_history import Outcome, Read, Write
 from ctl.plan.drill_records import (
@@ -40,6 +40,9 @@ from ctl.plan.drill_timeline import Mark
 
 SIGNATURE: bytes = msgpack.packb("shoal-drill-history")
 FORMAT = 1
+
+crc64: Callable[[bytes, int], int] = crcmod.mkCrcFun(0x1AD93D23594C935A9, initCrc=0, rev=True)
+"""With the polynomial of RDB files."""
 
 _CLASSES: dict[str, type[Record]] = {
     "read": Read,

@@ -29,10 +29,10 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from gossip.slots import key_slot
 from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Policy
 from node.observe.access import Accesses
