@@ -9,7 +9,7 @@ import click
 
 from ctl.commands.addresses import address, node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb
+from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
@@ -30,6 +30,7 @@ from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 @click.argument("where", type=address, required=False, metavar="[HOST:PORT]")
 @click.option("--replica", is_flag=True, help="As a replica of the primary that most needs one.")
 @click.option("--replica-of", type=node_name, metavar="NODE", help="As a replica of this primary.")
+@maxmemory_option
 @change_options
 def command(where: Address | None, replica: bool, replica_of: str | None, **options: Any) -> None:
     """Add a node, or start a new one.

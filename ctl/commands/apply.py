@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from ctl.commands.changing import Terms, ask_and_run, run_options
-from ctl.commands.common import Verb
+from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.plan.change import Change
 from ctl.plan.change_file import parse
@@ -16,6 +16,7 @@ from ctl.plan.change_file import parse
 
 @click.command("apply", cls=Verb, example="ctl cluster apply plan.json")
 @click.argument("plan", type=click.Path(path_type=Path, dir_okay=False))
+@maxmemory_option
 @run_options
 def command(plan: Path, **options: Any) -> None:
     """Run a plan that was written with --out.

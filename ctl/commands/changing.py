@@ -28,11 +28,13 @@ from ctl.execute.estimate import costs_of
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.journal import at_work, unfinished
+from ctl.execute.room import find_shortages
 from ctl.execute.sentinel.gather import Watch
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
+from ctl.plan.room import may_evict, refuse_shortages
 from ctl.render import machine, sentinel
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
@@ -61,6 +63,7 @@ class Terms:
     html: Path | None
     secrets: tuple[str, ...] = ()
     watch: Watch | None = None
+    ignore_maxmemory: bool = False
 
     @classmethod
     def of(cls, options: dict[str, Any]) -> Terms:
@@ -88,6 +91,7 @@ class Terms:
             options["html"],
             tuple(filter(None, [os.environ.get(NEW_PASSWORD)])),
             watch,
+            options.get("ignore_maxmemory", False),
         )
 
     @property
@@ -106,6 +110,7 @@ class Terms:
             self.atomic,
             self.secrets,
             self.watch,
+            self.ignore_maxmemory,
         )
 
 
@@ -184,18 +189,23 @@ def ask_and_run(change: Change, terms: Terms) -> None:
 async def build(
     fleet: Fleet, snapshot: ClusterSnapshot, verb: str, title: str, steps: tuple[Step, ...], *risks: str
 ) -> Change:
-    """Builds a change from `steps`, with a cost estimate for each move. Raises CtlError."""
+    """Builds a change from `steps`, with a cost estimate for each move. Raises CtlError, also if a node has
+    no room for what it would get.
+    """
     moves = [step for step in steps if isinstance(step, Move)]
     costs = await costs_of(fleet, snapshot, moves)
-    atomic = costs.atomic and not click.get_current_context().params.get("no_atomic")
     priced = iter(costs.moves)
-    return Change(
-        verb,
-        title,
-        Roster.of(snapshot),
-        tuple(next(priced) if isinstance(step, Move) else step for step in steps),
-        (*risks_of(snapshot, moves, atomic=atomic), *risks),
-    )
+    steps = tuple(next(priced) if isinstance(step, Move) else step for step in steps)
+    options = click.get_current_context().params
+    shortages = await find_shortages(fleet, snapshot, steps)
+    if options.get("ignore_maxmemory"):
+        by_key = any(may_evict(snapshot, move.target) for move in moves)
+    else:
+        by_key = False
+        refuse_shortages(shortages)
+    atomic = costs.atomic and not by_key and not options.get("no_atomic")
+    risks = (*risks_of(snapshot, moves, atomic=atomic), *(f"{text}." for text in shortages), *risks)
+    return Change(verb, title, Roster.of(snapshot), steps, risks)
 
 
 def _nothing(change: Change, *, as_json: bool) -> None:

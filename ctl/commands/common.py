@@ -145,6 +145,11 @@ def yes_option(function: Decorated) -> Decorated:
     return click.option("--yes", "-y", cls=Shared, is_flag=True, help="Do not ask.")(function)
 
 
+def maxmemory_option(function: Decorated) -> Decorated:
+    text = "Go on even if a node has no room for the data; it may then evict keys."
+    return click.option("--ignore-maxmemory", is_flag=True, help=text)(function)
+
+
 def directory_option(function: Decorated) -> Decorated:
     return directory_of(DEFAULT_DIRECTORY, "SHOAL_DIR", "Directory of the local cluster.")(function)
 

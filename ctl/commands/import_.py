@@ -15,6 +15,7 @@ from ctl.commands.common import (
     Verb,
     is_typed,
     json_option,
+    maxmemory_option,
     option_or_url,
     run,
     target,
@@ -73,6 +74,7 @@ COPYING = ("live", "cutover", "scan", "db", "replace", "skip_existing")
     "--timeout", default=60.0, type=SECONDS, show_default=True, help="Seconds to wait for a silent source."
 )
 @click.option("--dry-run", is_flag=True, help="Only check source and cluster.")
+@maxmemory_option
 @target_options
 @yes_option
 @json_option
@@ -138,7 +140,7 @@ def _order(options: dict[str, Any]) -> Order:
     )
     place = target(options["addr"], options["directory"], options["user"], options["password"])
     return Order(
-        Into(place.seeds, place.credentials, existing),
+        Into(place.seeds, place.credentials, existing, options["ignore_maxmemory"]),
         _source_credentials(options),
         mode,
         options["db"],

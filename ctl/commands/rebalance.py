@@ -9,7 +9,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb
+from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.execute.loads import loads_of
@@ -43,6 +43,7 @@ from ctl.snapshot import ClusterSnapshot
     show_default=True,
     help="What to balance.",
 )
+@maxmemory_option
 @change_options
 def command(weights: tuple[str, ...], use_empty: bool, threshold: float, by: Any, **options: Any) -> None:
     """Balance the primaries with as few slot moves as possible.

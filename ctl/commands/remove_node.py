@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb
+from ctl.commands.common import Verb, maxmemory_option
 from ctl.execute.fleet import Fleet
 from ctl.plan.change import Change, Stop
 from ctl.plan.failover import find_one
@@ -18,6 +18,7 @@ from ctl.snapshot import ClusterSnapshot
 
 @click.command("remove-node", cls=Verb, example="ctl cluster remove-node 7006")
 @click.argument("node", type=node_name)
+@maxmemory_option
 @change_options
 def command(node: str, **options: Any) -> None:
     """Remove a node without losing data.

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.common import Verb
+from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.plan.change import Change
@@ -25,6 +25,7 @@ from ctl.snapshot import ClusterSnapshot
 @click.option("--to", "target", type=node_name, metavar="NODE", required=True, help="Node to move them to.")
 @click.option("--slots", "count", type=int, help="Number of slots, taken from the sources in proportion.")
 @click.option("--slot", "named", metavar="A-B[,C...]", help="These slots, whichever node owns them.")
+@maxmemory_option
 @change_options
 def command(sources: str | None, target: str, count: int | None, named: str | None, **options: Any) -> None:
     """Move slots and their keys without downtime.

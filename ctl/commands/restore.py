@@ -14,6 +14,7 @@ from ctl.commands.common import (
     Verb,
     confirm,
     json_option,
+    maxmemory_option,
     run,
     target,
     target_options,
@@ -38,6 +39,7 @@ from ctl.render.words import plural
 @click.option("--replace", is_flag=True, help="Replace existing keys.")
 @click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
 @click.option("--dry-run", is_flag=True, help="Only check the backup and the cluster.")
+@maxmemory_option
 @fetch_option
 @target_options
 @yes_option
@@ -52,7 +54,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     as_json = options["as_json"]
     existing = existing_of(replace=replace, skip=skip_existing)
     place = target(options["addr"], options["directory"], options["user"], options["password"])
-    into = Into(place.seeds, place.credentials, existing)
+    into = Into(place.seeds, place.credentials, existing, options["ignore_maxmemory"])
     where = found(Path(where.absolute()), store_of(options))
     manifest = check(where, as_json=as_json)
     plan = run(lambda: look_at(into, manifest))

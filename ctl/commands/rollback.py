@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.changing import Terms, carry_out, run_options
-from ctl.commands.common import Verb, confirm
+from ctl.commands.common import Verb, confirm, maxmemory_option
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished
 from ctl.execute.change import rollback
 from ctl.render.change import print_plan
@@ -15,6 +15,7 @@ from ctl.render.console import stderr
 
 
 @click.command("rollback", cls=Verb, example="ctl cluster rollback")
+@maxmemory_option
 @run_options
 def command(**options: Any) -> None:
     """Undo an interrupted change.

@@ -9,17 +9,26 @@ Source: redis-server 8.8.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.atomic_move import LOOK_EVERY_S, AtomicMover, Job, fields_of, knows_atomic, slots_of
+from ctl.execute.atomic_move import (
+    LOOK_EVERY_S,
+    AtomicMover,
+    Job,
+    fields_of,
+    knows_atomic,
+    slots_of,
+    with_cause,
+)
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
 from ctl.execute.slot_move import Route
 from ctl.snapshot import Address
 from gossip.slots import SlotSet
-from node.resp.client import ReplyError
+from node.resp.client import LinkError, ReplyError
 
 IMPORT = "cluster|migration"
 ENDED = ("completed", "canceled")
@@ -35,8 +44,8 @@ async def mover_class(fleet: Fleet, nodes: Sequence[Address]) -> type[AtomicMove
     return ImportMover if await knows_atomic(fleet, nodes, IMPORT) else None
 
 
-async def tasks(fleet: Fleet, node: Address, *which: str) -> list[Job]:
-    """The import tasks of `node`. Raises ReplyError, LinkError."""
+async def tasks(fleet: Fleet, node: Address, *which: str, operation: str = "import") -> list[Job]:
+    """The "import" or "migrate" tasks of `node`. Raises ReplyError, LinkError."""
     reply = await fleet.call(node, "CLUSTER", "MIGRATION", "STATUS", *(which or ("ALL",)))
     assert isinstance(reply, list), reply
     told = [fields_of(entry) for entry in reply]
@@ -51,7 +60,7 @@ async def tasks(fleet: Fleet, node: Address, *which: str) -> list[Job]:
             int(fields["retries"]),
         )
         for fields in told
-        if fields["operation"] == "import"
+        if fields["operation"] == operation
     ]
 
 
@@ -60,17 +69,26 @@ class ImportMover(AtomicMover):
 
     async def finish(self, target: Address, slots: SlotSet, *, cancel: bool) -> None:
         """Returns once `target` is no longer importing any of `slots`."""
-        while running := [
-            job for job in await tasks(self._fleet, target) if _runs(job) and job.slots & slots
-        ]:
+        while running := await self._running(target, slots):
             for job in running if cancel else ():
-                self._guard()
-                await self._fleet.call(target, "CLUSTER", "MIGRATION", "CANCEL", "ID", job.name)
+                await self._cancel(target, job)
             await trio.sleep(LOOK_EVERY_S)
 
+    async def _running(self, target: Address, slots: SlotSet) -> list[Job]:
+        """The imports of `slots` that have not ended. Failed ones are cancelled, or they might be retried for
+        ever. One that cannot be cancelled was started by its source, and has ended.
+        """
+        jobs = [
+            job for job in await tasks(self._fleet, target) if job.state not in ENDED and job.slots & slots
+        ]
+        return [job for job in jobs if job.state != "failed" or await self._cancel(target, job)]
+
+    async def _cancel(self, target: Address, job: Job) -> bool:
+        self._guard()
+        return bool(await self._fleet.call(target, "CLUSTER", "MIGRATION", "CANCEL", "ID", job.name))
+
     async def _run(self, route: Route, slots: SlotSet) -> Job:
-        running = [job for job in await tasks(self._fleet, route.target) if _runs(job) and job.slots & slots]
-        if running:
+        if running := await self._running(route.target, slots):
             return await self._ended(route, running[0].name)
         return await self._ended(route, await self._begin(route, slots))
 
@@ -89,6 +107,7 @@ class ImportMover(AtomicMover):
             return name.decode()
 
     async def _ended(self, route: Route, name: str) -> Job:
+        given_up: Job | None = None  # cancelling a task replaces its message
         while True:
             told = await tasks(self._fleet, route.target, "ID", name)
             if not told:
@@ -97,11 +116,16 @@ class ImportMover(AtomicMover):
             if job.state == "completed":
                 return job._replace(state="success")
             if job.state == "canceled":
-                return job
-            if job.state == "failed" and job.retries >= RETRIES_MAX and BUSY not in job.message:
-                await self._fleet.call(route.target, "CLUSTER", "MIGRATION", "CANCEL", "ID", name)
+                return given_up or job
+            if job.state == "failed" and BUSY not in job.message and given_up is None:
+                job = await self._explained(route, job)
+                if job.retries >= RETRIES_MAX or job.would_fail_again:
+                    given_up = job
+                    await self._cancel(route.target, job)
             await trio.sleep(LOOK_EVERY_S)
 
-
-def _runs(job: Job) -> bool:
-    return job.state not in ENDED
+    async def _explained(self, route: Route, job: Job) -> Job:
+        with suppress(LinkError, ReplyError):
+            for export in await tasks(self._fleet, route.source, "ID", job.name, operation="migrate"):
+                return with_cause(job, route.source, export.message)
+        return job

@@ -2,8 +2,9 @@
 
 `CLUSTER MIGRATESLOTS SLOTSRANGE a b … NODE id` makes the source stream a snapshot of the slots and then the
 writes to them, and hand all of them over in one step; clients never see ASK. A failed or cancelled job
-changes nothing. CLUSTER GETSLOTMIGRATIONS lists the jobs, on the source as EXPORT. A job continues when ctl
-is killed, so a resumed move first looks for a job that is already running.
+leaves its slots on the source. CLUSTER GETSLOTMIGRATIONS lists the jobs, on the source as EXPORT and on the
+target as IMPORT; only the end that gave up knows why. A job continues when ctl is killed, so a resumed move
+first looks for a job that is already running.
 
 Source: the pages of these commands, Valkey 9.
 """
@@ -11,6 +12,7 @@ Source: the pages of these commands, Valkey 9.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import trio
@@ -20,6 +22,7 @@ from ctl.execute.databases import require_databases
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, refused
 from ctl.execute.slot_move import Moved, Route
+from ctl.plan.room import REMEDY
 from ctl.snapshot import Address
 from ctl.text import slots_named
 from gossip.slots import SlotSet
@@ -29,6 +32,10 @@ MIGRATESLOTS = "cluster|migrateslots"
 LOOK_EVERY_S = 0.02
 TRIES_MAX = 3
 ENDED = ("success", "failed", "cancelled", "canceled")
+OUT_OF_MEMORY = "OOM"
+LASTING_CAUSES = (OUT_OF_MEMORY, "Failed to process", "does not have the command", "could not run")
+"""Parts of the nodes' messages for failures that another attempt would only repeat."""
+_LINK_LOST = ("Connection lost", "Main channel", "RDB channel")
 PAUSE_FIELDS = ("pause_ms", "pause_duration_ms", "handover_pause_ms")
 
 
@@ -47,6 +54,10 @@ class Job(NamedTuple):
     def ended(self) -> bool:
         return self.state in ENDED
 
+    @property
+    def would_fail_again(self) -> bool:
+        return any(cause in self.message for cause in LASTING_CAUSES)
+
 
 async def knows_atomic(fleet: Fleet, nodes: Sequence[Address], name: str = MIGRATESLOTS) -> bool:
     """Whether all `nodes` have the command that starts a migration. Raises LinkError."""
@@ -62,10 +73,24 @@ async def knows_atomic(fleet: Fleet, nodes: Sequence[Address], name: str = MIGRA
 
 async def exports(fleet: Fleet, source: Address) -> list[Job]:
     """The export jobs of `source`. Raises ReplyError, LinkError."""
-    reply = await fleet.call(source, "CLUSTER", "GETSLOTMIGRATIONS")
-    assert isinstance(reply, list), reply
-    jobs = [fields_of(entry) for entry in reply]
+    jobs = await _listed(fleet, source)
     return [_job(fields) for fields in jobs if fields.get("operation", "").upper() == "EXPORT"]
+
+
+async def _listed(fleet: Fleet, node: Address) -> list[dict[str, str]]:
+    reply = await fleet.call(node, "CLUSTER", "GETSLOTMIGRATIONS")
+    assert isinstance(reply, list), reply
+    return [fields_of(entry) for entry in reply]
+
+
+def with_cause(job: Job, other_end: Address, message: str) -> Job:
+    """A failed job, with what the other end reports about it. An end that has only seen its link break has
+    nothing to add.
+    """
+    if not message or message.startswith(_LINK_LOST):
+        return job
+    own = "" if job.message.startswith(_LINK_LOST) else f"{job.message}; "
+    return job._replace(message=f"{own}{other_end} reports: {message}")
 
 
 def fields_of(entry: Reply) -> dict[str, str]:
@@ -123,11 +148,11 @@ class AtomicMover:
                     await trio.sleep(LOOK_EVERY_S)
                     continue
                 failures += 1
-                if failures == TRIES_MAX:
+                if failures == TRIES_MAX or job.would_fail_again:
                     raise CtlError(
                         f"{route.source} did not hand over {slots_named(left)}: "
                         + f"{job.state} {job.message}".rstrip(),
-                        "Nothing was changed. Its log may say more.",
+                        REMEDY if OUT_OF_MEMORY in job.message else "The logs of both nodes may say more.",
                     )
         except LinkError as error:
             raise UnreachableError(
@@ -184,5 +209,15 @@ class AtomicMover:
             if name not in jobs:
                 raise CtlError(f"{route.source} no longer lists the migration that it started")
             if jobs[name].ended:
-                return jobs[name]
+                return (
+                    await self._explained(route, jobs[name]) if jobs[name].state == "failed" else jobs[name]
+                )
             await trio.sleep(LOOK_EVERY_S)
+
+    async def _explained(self, route: Route, job: Job) -> Job:
+        """The failed job, with the other end's account if that end answers."""
+        with suppress(LinkError, ReplyError):
+            for fields in await _listed(self._fleet, route.target):
+                if fields["name"] == job.name:
+                    return with_cause(job, route.target, fields.get("message", ""))
+        return job

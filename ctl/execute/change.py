@@ -1,6 +1,7 @@
 """Runs a whole change, forward or back: lock, journal, steps, and a final check of the slot map.
 
-    lock → check that the plan is current → journal → steps in order → verify the map → remove the journal
+    lock → check that the plan is current → journal → check for room → steps in order
+    → verify the map → remove the journal
 
 Consecutive moves run together. If an error, Ctrl-C or a kill stops the run, the journal stays and records
 which steps had started. `resume` runs the unfinished steps; `rollback` undoes the started ones in reverse
@@ -27,15 +28,17 @@ from ctl.execute.journal import Journal, Unfinished, journals_of, unfinished
 from ctl.execute.local import LocalCluster
 from ctl.execute.lock import locked
 from ctl.execute.move_step import Meter, Movers, Numbered
+from ctl.execute.room import find_shortages
 from ctl.execute.sentinel.deployment import WatchedDeployment
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.site import Site, addresses
 from ctl.execute.slot_move import agreed
 from ctl.execute.upgrade import revive
-from ctl.plan.change import Change, Move, Pause, Restart, Step, check_current, is_lasting, undo_of
+from ctl.plan.change import Attach, Change, Move, Pause, Restart, Step, check_current, is_lasting, undo_of
 from ctl.plan.findings.finding import a
 from ctl.plan.leftover import plan_leftover
 from ctl.plan.progress import OnChangeEvent
+from ctl.plan.room import refuse_shortages
 from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
 from ctl.plan.wording import step_title
 from ctl.snapshot import Address, ClusterSnapshot
@@ -50,7 +53,8 @@ def _go_on_hint(program: str) -> str:
 class Where:
     """The cluster that a change applies to. Without `atomic`, keys move by MIGRATE even if the nodes support
     atomic migration. `secrets` are passwords that a change may need; plans never contain them. With `watch`,
-    the target is not a cluster but a primary monitored by sentinels.
+    the target is not a cluster but a primary monitored by sentinels. With `ignore_maxmemory`, nodes are given
+    data even if they have no room for it.
     """
 
     seeds: tuple[Address, ...]
@@ -60,6 +64,7 @@ class Where:
     atomic: bool = True
     secrets: tuple[str, ...] = ()
     watch: Watch | None = None
+    ignore_maxmemory: bool = False
 
     def deployment(self) -> Deployment:
         """The connections to the cluster, for use in `async with`."""
@@ -183,6 +188,7 @@ async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncI
                 tell=on_event,
                 lock=lock,
                 secrets=where.secrets,
+                ignore_maxmemory=where.ignore_maxmemory,
             )
 
 
@@ -248,6 +254,7 @@ class Run:
 
     async def forward(self) -> None:
         left = [(number, step) for number, step in enumerate(self._change.steps) if number not in self._done]
+        await self._check_room([step for _, step in left], backward=False)
         await self._expect(left, backward=False)
         for together in _stages(left):
             await self._stage(together, backward=False)
@@ -256,9 +263,19 @@ class Run:
         steps = self._change.steps
         begun = [(number, steps[number]) for number in sorted(self._begun, reverse=True)]
         begun = [(number, step) for number, step in begun if undo_of(step) is not None]
+        await self._check_room([step for _, step in begun if isinstance(step, Move)], backward=True)
         await self._expect(begun, backward=True)
         for together in _stages(begun):
             await self._stage(together, backward=True)
+
+    async def _check_room(self, left: Sequence[Step], *, backward: bool) -> None:
+        """Raises PlanError if a node has no room now for what these steps would still give it."""
+        if self._site.ignore_maxmemory or not any(isinstance(step, Move | Attach) for step in left):
+            return
+        snapshot = await self._site.look()
+        moves = self._movers(backward=backward).remaining(snapshot, [s for s in left if isinstance(s, Move)])
+        others = [step for step in left if not isinstance(step, Move)]
+        refuse_shortages(await find_shortages(self._site.fleet, snapshot, [*moves, *others]))
 
     async def _expect(self, left: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Sets the number of slots that a resumed run still has to move; some are already in place."""

@@ -8,6 +8,7 @@ target do overlap. At the end of a move, all reachable nodes must agree on the o
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -22,6 +23,7 @@ from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed, groups, route_between
 from ctl.plan.change import Move
 from ctl.plan.progress import Progress
+from ctl.plan.room import may_evict
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -146,7 +148,9 @@ class Movers:
         if left := self._left(snapshot, move):
             route = route_between(snapshot, self._site.primary(snapshot, giver).node_id, owner)
             ends = (route.source, route.target)
-            atomic = await mover_class(self._site.fleet, ends) if self._site.atomic else None
+            # An atomic import fails rather than evict, so a cache that is meant to evict gets single keys.
+            evicts = self._site.ignore_maxmemory and may_evict(snapshot, owner)
+            atomic = await mover_class(self._site.fleet, ends) if self._site.atomic and not evicts else None
             if atomic is not None:
                 await self._atomically(atomic, route, left, on_group, move.key_bytes)
             else:
@@ -157,6 +161,16 @@ class Movers:
     def left(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> int:
         """How many slots are still to be moved."""
         return sum(len(self._left(snapshot, move)) for move in moves)
+
+    def remaining(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> list[Move]:
+        """What is still to be moved between the present primaries, in the direction of this run."""
+        found = []
+        for move in moves:
+            with suppress(UnreachableError):  # as in `_left`; a node that is down fails the move itself
+                ends = [self._site.primary(snapshot, node).node_id for node in (move.source, move.target)]
+                giver, taker = reversed(ends) if self._backward else ends
+                found.append(Move(giver, taker, self._left(snapshot, move)))
+        return found
 
     def _left(self, snapshot: ClusterSnapshot, move: Move) -> SlotSet:
         try:

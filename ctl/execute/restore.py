@@ -39,11 +39,14 @@ LOCK_KEYS = 1
 
 @dataclass(frozen=True, slots=True)
 class Into:
-    """The target cluster, and what to do with keys that already exist in it."""
+    """The target cluster, and what to do with keys that already exist in it. With `ignore_maxmemory`, its
+    nodes may evict keys to make room.
+    """
 
     seeds: tuple[Address, ...]
     credentials: Credentials
     existing: Existing
+    ignore_maxmemory: bool = False
 
 
 async def look_at(into: Into, manifest: Manifest) -> Restore:
@@ -106,7 +109,7 @@ async def target_of(into: Into, verb: str) -> AsyncIterator[tuple[Routes, Cluste
         first = await gather(fleet, into.seeds)
         async with locked(into.credentials, tuple(primary_addresses(first)), verb) as lock:
             snapshot = await gather(fleet, into.seeds)
-            yield Routes(fleet, snapshot, lock.check), snapshot
+            yield Routes(fleet, snapshot, lock.check, may_evict=into.ignore_maxmemory), snapshot
 
 
 async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint: str) -> None:

@@ -74,6 +74,7 @@ class Loader:
                 await self._fill(fill)
         except BaseExceptionGroup as group:
             raise telling(group) from None
+        await self.routes.check_evictions()
 
     async def _fill(self, fill: Callable[[], Awaitable[None]]) -> None:
         await fill()

@@ -19,6 +19,7 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.gather import gather, refused
+from ctl.execute.room import EvictionWatch
 from ctl.execute.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SLOT_COUNT
@@ -38,7 +39,9 @@ class Answer(NamedTuple):
 
 
 class Routes:
-    """`guard` is called before anything is sent, and raises if ctl may no longer make changes."""
+    """`guard` is called before anything is sent, and raises if ctl may no longer make changes. Unless
+    `may_evict`, nothing is sent to a node that would evict keys to make room for it.
+    """
 
     def __init__(
         self,
@@ -47,10 +50,12 @@ class Routes:
         guard: Callable[[], None],
         *,
         patience_s: float = PATIENCE_S,
+        may_evict: bool = True,
     ) -> None:
         self.fleet = fleet
         self._guard = guard
         self._patience_s = patience_s
+        self._watch = None if may_evict else EvictionWatch(fleet)
         self._seeds = tuple(view.address for view in snapshot.views)
         self._owners: list[Address] = [self._seeds[0]] * SLOT_COUNT
         self._learn(snapshot)
@@ -62,6 +67,11 @@ class Routes:
 
     def owner(self, slot: int) -> Address:
         return self._owners[slot]
+
+    async def check_evictions(self) -> None:
+        """Raises CtlError if a node has evicted keys since it was first sent something, and may not."""
+        if self._watch is not None:
+            await self._watch.check_last()
 
     async def send(
         self, slots: Sequence[int], commands: Sequence[Command], *, once: bool = False, db: int = 0
@@ -108,8 +118,10 @@ class Routes:
     ) -> None:
         """Adds each command's answer to `results`, or the reason to resend it (empty after MOVED)."""
         self._guard()
+        some = [commands[number] for number in numbers]
+        if self._watch is not None:
+            await self._watch.check(node, some)
         try:
-            some = [commands[number] for number in numbers]
             replies = await self.fleet.pipeline(node, some, timeout_s=CALL_TIMEOUT_S, db=db)
         except LinkError as error:
             results += [(number, str(error)) for number in numbers]

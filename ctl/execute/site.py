@@ -32,6 +32,7 @@ class Site:
     the node that holds it was restarted. `refused_ms` is the longest time that a fail-over kept writes
     waiting. `former` maps node ids to the server that they ran before their restart. `secrets` are passwords
     that ctl was given. `marks` has a client id for each node, taken just after it got a new password.
+    With `ignore_maxmemory`, nodes are given data even if they have no room for it.
     """
 
     deployment: Deployment
@@ -49,6 +50,7 @@ class Site:
     tell: Callable[[Waiting], None] = lambda _: None
     lock: Lock | None = None
     secrets: tuple[str, ...] = ()
+    ignore_maxmemory: bool = False
     noted: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 

@@ -63,6 +63,7 @@ SETSLOT_TRIES = 3
 SETSLOT_LANES = 16
 REPLICAS_TIMEOUT_MS = 2000
 NO_ANSWER = "NOREPLICAS"
+NO_ROOM = "Raise its maxmemory."
 
 Command: TypeAlias = tuple[str | int | bytes, ...]
 
@@ -495,6 +496,8 @@ def _passing(route: Route, error: ReplyError) -> ReplyError:
     inner = error.text.partition("replied with error: ")[2]
     if error.code in PASSING_ERRORS or inner.startswith(PASSING_ERRORS):
         return error
+    if inner.startswith("OOM"):
+        raise CtlError(f"{route.target} refused keys from {route.source}: {inner}", NO_ROOM)
     raise refused(route.source, f"to migrate to {route.reach}", error)
 
 

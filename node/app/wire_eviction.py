@@ -30,6 +30,8 @@ def make_eviction(parts: Parts) -> Eviction:
         parts.is_replica,
         lambda: _may_evict(parts),
         lambda: _not_counted_bytes(parts),
+        lambda: _has_imported_keys(parts),
+        lambda: _fail_imports(parts),
     )
     clients = ClientEviction(parts.config, parts.log, parts.stats, parts.clients.__iter__)
     parts.cron.every_round += [eviction.tick, clients.tick]
@@ -43,6 +45,18 @@ def _may_evict(parts: Parts) -> bool:
     if Guard.LOADING in parts.guards or Guard.PAUSED in parts.guards or parts.after.in_unit:
         return False
     return parts.migrations is None or not parts.migrations.is_holding
+
+
+def _has_imported_keys(parts: Parts) -> bool:
+    """A replica cannot fail its primary's imports, and waits for their end."""
+    if parts.migrations is None:
+        return False
+    return parts.migrations.tracking.is_staging if parts.is_replica() else parts.migrations.target.holds_keys
+
+
+def _fail_imports(parts: Parts) -> None:
+    assert parts.migrations is not None
+    parts.migrations.target.release_memory()
 
 
 def _not_counted_bytes(parts: Parts) -> int:

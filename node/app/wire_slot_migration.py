@@ -70,7 +70,6 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
     target = Target(
         parts.config,
         parts.log,
-        parts.guards,
         databases,
         parts.changes,
         cluster,
@@ -89,6 +88,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
             confirms=lambda: replication.primary.confirmation.required > 0,
             is_primary=is_primary,
             has_granted=lambda: bool(source.granted()),
+            is_over_limit=lambda: parts.eviction.is_over_limit(),
             table=lambda: parts.table,
             new_session=lambda: Session(0, parts.new_call(), Gone(), b"", b""),
             restore_functions=restore_functions,

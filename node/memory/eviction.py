@@ -18,6 +18,9 @@ refuses them. `gate` measures again if anything has changed in the meantime, sin
 Nothing is evicted on a replica that leaves eviction to its primary (replica-ignore-maxmemory), during
 loading, or while the node is paused or handing slots over, because others then rely on the data not changing.
 
+Nor is anything evicted for the keys of a slot import, which may yet fail. If memory is above the limit while
+a primary holds such keys, the import fails, and eviction waits until they are deleted.
+
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica and
 AOF buffers are not counted: a burst of evictions fills them, and would otherwise cause more evictions.
 
@@ -66,7 +69,8 @@ _LEARN_BYTES = 4096
 class Eviction:
     """One per node. The callbacks in `turns` run before each turn. `apply_removed` applies removals, as after
     expiry. `later` calls back after some milliseconds. `is_allowed` says whether keys may be evicted now, and
-    `not_counted_bytes` how much memory to disregard.
+    `not_counted_bytes` how much memory to disregard. `has_imported_keys` says whether slot imports use
+    memory, and `fail_imports` makes them release it.
     """
 
     def __init__(
@@ -86,6 +90,8 @@ class Eviction:
         is_replica: Callable[[], bool],
         is_allowed: Callable[[], bool],
         not_counted_bytes: Callable[[], int],
+        has_imported_keys: Callable[[], bool],
+        fail_imports: Callable[[], None],
         rng: random.Random | None = None,
     ) -> None:
         self._config = config
@@ -103,6 +109,8 @@ class Eviction:
         self.is_replica = is_replica
         self.is_allowed = is_allowed
         self.not_counted_bytes = not_counted_bytes
+        self._has_imported_keys = has_imported_keys
+        self._fail_imports = fail_imports
         self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = 0
@@ -220,6 +228,13 @@ class Eviction:
         self.turn()
         return Guard.MEMORY in self._guards
 
+    def is_over_limit(self) -> bool:
+        """Measures now, and returns whether memory use is above the limit."""
+        if not self._limit_bytes:
+            return False
+        self._look(time.monotonic())
+        return self._over_bytes > 0
+
     def _settle(self, *, full: bool) -> None:
         self._guards.set(Guard.MEMORY, full)
 
@@ -238,6 +253,12 @@ class Eviction:
             if self._over_bytes <= 0:
                 self._settle(full=False)
                 return
+        if self._has_imported_keys():
+            if self._over_bytes > 0:
+                self._fail_imports()
+            self._is_exact = False  # so the next turn measures again before it evicts
+            self._settle(full=False)
+            return
         choice = self._choice
         if choice is None or not self._evict(choice):
             if not self._is_exact or self._over_bytes - self._freed_bytes <= 0:

@@ -14,6 +14,9 @@ replicas, the core takes the slots (nodes.conf is synced, all nodes are notified
 visible. The slots are served only once a majority of primaries knows of the claim, so a target alone behind a
 partition acknowledges no write that would later be lost. While this node has granted slots of its own and
 does not know the outcome yet, it uses no grant but asks for another pause (`gossip.handover` says why).
+
+An import that takes the node above maxmemory fails, whatever the eviction policy: evicted keys would be lost
+for nothing if the import failed later.
 """
 
 from __future__ import annotations
@@ -30,6 +33,9 @@ from node.slot_migration.job import Job, State
 from node.slot_migration.staging import Staging, StagingError
 
 DELETE_BATCH = 128
+MEASURE_EVERY_BYTES = 256 * 1024
+MESSAGE_BYTES = 1024  # more than any message of the protocol itself
+OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
 _WITH_DATA = (State.RECEIVING, State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED)
 
 
@@ -58,6 +64,7 @@ class Import:
         self._round = b""
         self._asked_ms = 0.0
         self._waits = 0  # numbers the waits for replicas: only the latest one counts
+        self._unmeasured_bytes = MEASURE_EVERY_BYTES  # received since memory was last measured
         self.heard_ms = node.now_ms()
         session.taken, session.taken_together = self.take, self.take_ordinary
         session.moves_slots = True
@@ -67,6 +74,22 @@ class Import:
     def is_of(self, session: Session) -> bool:
         return self._session is session
 
+    @property
+    def has_data(self) -> bool:
+        """Whether keys are staged, or a long command is on its way in."""
+        return not self.job.ended and bool(self.staging.count or self._unapplied_bytes() > MESSAGE_BYTES)
+
+    def _unapplied_bytes(self) -> int:
+        return 0 if self._session is None else self._session.transport.pending_bytes()
+
+    def _is_out_of_memory(self) -> bool:
+        if self._unmeasured_bytes < MEASURE_EVERY_BYTES:
+            return False
+        if self._node.out_of_memory():
+            return True
+        self._unmeasured_bytes = 0
+        return False
+
     # The link
 
     def take(self, argv: list[bytes]) -> bool:
@@ -74,7 +97,11 @@ class Import:
         self.heard_ms = self._node.now_ms()
         self._count(encoded_bytes([argv]))
         if argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS":
-            self._heard(argv[2].upper(), argv[3:])
+            word = argv[2].upper()
+            if word == b"SNAPSHOT-EOF" and self.staging.count and self._node.out_of_memory():
+                self.fail(OUT_OF_MEMORY)
+            else:
+                self._heard(word, argv[3:])
         elif not self.job.ended and self.job.state is not State.CLEANING_UP:
             self._apply(argv)
         return True
@@ -82,10 +109,11 @@ class Import:
     def _count(self, size: int) -> None:
         """Counts `size` bytes of requests as received."""
         self._node.stats.slot_import_bytes += size
+        self._unmeasured_bytes += size
 
     def take_ordinary(self, requests: list[list[bytes]]) -> int:
         """Applies the leading requests that are ordinary changes; returns how many."""
-        if self._session is None or self.job.state not in _WITH_DATA or self._node.out_of_memory():
+        if self._session is None or self.job.state not in _WITH_DATA or self._is_out_of_memory():
             return 0
         self.heard_ms = self._node.now_ms()
         done = self.staging.apply_ordinary(self._session, requests)
@@ -98,8 +126,8 @@ class Import:
             return
         session = self._session
         assert session is not None
-        if self._node.out_of_memory():
-            self.fail("Ran out of memory (OOM) during slot import")
+        if self._is_out_of_memory():
+            self.fail(OUT_OF_MEMORY)
             return
         try:
             self.staging.apply(session, argv)

@@ -1,7 +1,7 @@
 """CLUSTER MIGRATION: imports that were requested on this node, as in Redis 8.
 
-A failed import is retried every second, from the slots' current owner, until it succeeds, is cancelled, or is
-no longer possible as requested. All attempts have the name that IMPORT returned.
+A failed import is retried every second, from the slots' current owner, until it succeeds, is cancelled, runs
+out of memory, or is no longer possible as requested. All attempts have the name that IMPORT returned.
 
 Source: Redis 8.8's replies.
 """
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.slot_migration.importing import OUT_OF_MEMORY
 from node.slot_migration.job import Job, State, new_name
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import Cluster
@@ -77,9 +78,12 @@ class Orders:
         return count
 
     def every_second(self) -> None:
-        """Retries failed imports."""
+        """Retries failed imports, except for lack of memory: each attempt would fill the node again."""
         for name, order in list(self._orders.items()):
-            if order.job.state is State.FAILED:
+            if order.job.state is State.FAILED and order.job.message == OUT_OF_MEMORY:
+                del self._orders[name]
+                self._target.cancel(order.job, OUT_OF_MEMORY)
+            elif order.job.state is State.FAILED:
                 self._begin_anew(name, order)
             elif order.job.ended:
                 del self._orders[name]

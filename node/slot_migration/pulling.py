@@ -65,6 +65,7 @@ class Pull(Import):
         self._has_snapshot = self._has_all = False
         self._changes: deque[bytes] = deque()  # received but not parsed; b"" marks the end of the link
         self._changes_bytes = 0
+        self._parser = RequestParser()  # of the snapshot, and then of the changes
         self._came = trio.Event()
         self._taken = trio.Event()
         self._lost: LinkError | None = None
@@ -140,6 +141,9 @@ class Pull(Import):
     def changes_bytes(self) -> int:
         return self._changes_bytes
 
+    def _unapplied_bytes(self) -> int:
+        return self._changes_bytes + self._parser.pending_bytes()
+
     async def _ask(self, stream: BufferedStream, wanted: str, *words: bytes) -> None:
         while True:
             await stream.send(protocol.message(*words))
@@ -171,20 +175,19 @@ class Pull(Import):
             self._came.set()
 
     async def _load(self, stream: BufferedStream) -> None:
-        parser = RequestParser()
         while not self._has_snapshot:
             data = b""
             with trio.move_on_after(self._host.timeout_s()):
                 data = await stream.read_some()
             if not data:
                 raise Failed("Timed out waiting for the source's snapshot")
-            await self._apply_all(parser, data)
+            await self._apply_all(data)
         self.job.move(State.WAITING_FOR_PAUSED)
 
-    async def _apply_all(self, parser: RequestParser, data: bytes) -> None:
+    async def _apply_all(self, data: bytes) -> None:
         if self._session is not None:
             self._session.call.now_ms = self.job.clock()
-        requests = parser.feed(data)
+        requests = self._parser.feed(data)
         for at, request in enumerate(requests):
             self.take(request)
             if self.job.ended or self.job.state is State.CLEANING_UP:
@@ -192,14 +195,13 @@ class Pull(Import):
             if at % _AT_ONCE == _AT_ONCE - 1:
                 self._host.settle()
                 await trio.lowlevel.checkpoint()
-        if parser.error is not None:
+        if self._parser.error is not None:
             raise Failed("Protocol error from the source")
         self._host.settle()
         await trio.lowlevel.checkpoint()
 
     async def _follow(self, stream: BufferedStream) -> None:
         """Applies changes until STREAM-EOF, which the source sends as soon as it has no changes left."""
-        parser = RequestParser()
         told_ms, heard_ms = -math.inf, self._host.now_ms()
         while True:
             if self._changes:
@@ -208,7 +210,7 @@ class Pull(Import):
                 self._taken.set()
                 if not data and self._lost is not None:
                     raise self._lost
-                await self._apply_all(parser, data)
+                await self._apply_all(data)
                 heard_ms = self._host.now_ms()
             if self._has_all:
                 return
@@ -274,4 +276,7 @@ class Pull(Import):
 
     def close(self) -> None:
         self._session = None
+        self._changes.clear()
+        self._changes_bytes = 0
+        self._parser = RequestParser()
         self._scope.cancel()

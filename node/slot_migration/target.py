@@ -12,7 +12,6 @@ import trio
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
-from node.base.guards import Guard, Guards
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
@@ -24,7 +23,7 @@ from node.session.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
-from node.slot_migration.importing import Import, deletions
+from node.slot_migration.importing import OUT_OF_MEMORY, Import, deletions
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import Cluster, check_can_start, owned
@@ -49,6 +48,7 @@ class TargetDeps(NamedTuple):
     confirms: Callable[[], bool]  # whether replicas must have a write before it is answered
     is_primary: Callable[[], bool]
     has_granted: Callable[[], bool]  # whether we have granted slots and do not know the outcome yet
+    is_over_limit: Callable[[], bool]  # measures whether memory use is above maxmemory
     table: Callable[[], Table]  # the command table
     new_session: Callable[[], Session]  # without a connection
     restore_functions: Callable[[bytes], None]  # takes a source's FUNCTION DUMP; raises CommandError
@@ -61,7 +61,6 @@ class Target:
         self,
         config: Config,
         log: Log,
-        guards: Guards,
         databases: list[Database],
         changes: Changes,
         cluster: Cluster,
@@ -73,7 +72,6 @@ class Target:
     ) -> None:
         self._config = config
         self._log = log
-        self._guards = guards
         self._databases = databases
         self._changes = changes
         self._cluster = cluster
@@ -97,6 +95,17 @@ class Target:
     def is_staging(self) -> bool:
         """Whether anything is staged, or still being deleted."""
         return bool(self._deleting) or any(not each.job.ended for each in self._imports.values())
+
+    @property
+    def holds_keys(self) -> bool:
+        """Whether memory is used by imported keys that are not published, or are still being deleted."""
+        return bool(self._deleting) or any(each.has_data for each in self._imports.values())
+
+    def release_memory(self) -> None:
+        """Fails the imports that use memory, because the node is above maxmemory."""
+        for incoming in list(self._imports.values()):
+            if incoming.has_data:
+                incoming.fail(OUT_OF_MEMORY)
 
     def changes_bytes(self) -> int:
         """The size of the changes that are buffered until their snapshot has been applied."""
@@ -296,7 +305,7 @@ class Target:
         self._deps.restore_functions(payload)
 
     def out_of_memory(self) -> bool:
-        return Guard.MEMORY in self._guards
+        return self._deps.is_over_limit()
 
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None:
         """Calls `then` when all replicas have caught up, and also after `within_ms`. There is no time-out if

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+import redis
 
 from migrating import REDIS, SHOAL, VALKEY, Node, fill, form, moving, outcome, standing_still, start_move
 from waiting import wait_until
@@ -35,12 +36,21 @@ def test_a_slot_with_a_live_producer_moves_from_redis(cluster_node: Start) -> No
     source, target = cluster_node(server=REDIS), cluster_node()
     form(source, target)
     fill(source, 10)
+    given = [source.order("XADD", "{b}s", "IDMP", "p", 0, "*", "f", "v")]
     source.client.config_set("rdb-key-save-delay", 100_000)
     start_move(source, target, pulled=True)
-    wait_until(lambda: source.task().get("state") == "send-bulk-and-stream", "the snapshot has begun")
-    given = source.order("XADD", "{b}s", "IDMP", "p", "1", "*", "f", "v")
-    assert outcome(target)["state"] == "success"
-    assert target.order("XADD", "{b}s", "IDMP", "p", "1", "*", "f", "v") == given
+
+    def has_moved() -> bool:
+        try:
+            given.append(source.order("XADD", "{b}s", "IDMP", "p", len(given), "*", "f", "v"))
+        except redis.exceptions.MovedError:
+            return True
+        return False
+
+    wait_until(has_moved, "the slot moves while the producer writes")
+    assert [entry for entry, _ in target.client.xrange("{b}s")] == given
+    assert target.order("XADD", "{b}s", "IDMP", "p", len(given) - 1, "*", "f", "v") == given[-1]
+    assert target.task()["retries"] == 0
 
 
 @BOTH_PROTOCOLS

@@ -15,6 +15,7 @@ from waiting import wait_until
 
 SHOAL, REDIS, VALKEY = "shoal", "redis-8/redis-server", "valkey-9/valkey-server"
 SLOT = key_slot(b"{b}")
+ENDED = ("success", "failed", "cancelled")
 OPTIONS = ("--cluster-enabled", "yes", "--cluster-node-timeout", "5000")
 
 
@@ -97,9 +98,7 @@ def moving(source: Node, target: Node, *, pulled: bool) -> Iterator[None]:
 
 def outcome(node: Node) -> dict[str, Any]:
     """The node's latest migration, once it has ended."""
-    return wait_until(
-        lambda: (job := node.job()).get("state") in ("success", "failed") and job, "the migration ends"
-    )
+    return wait_until(lambda: (job := node.job()).get("state") in ENDED and job, "the migration ends")
 
 
 @contextmanager

@@ -1,0 +1,107 @@
+"""Whether nodes have room, below their maxmemory, for the data that a change would give them.
+
+A node without room evicts its own keys or refuses writes. A replica evicts nothing by default, but does so
+as soon as it is promoted, so its limit counts too. Slots that a node gives away in the same change are not
+subtracted, since they may leave later than the others arrive.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from ctl.plan.change import Move
+from ctl.plan.doctor_facts import size
+from ctl.plan.steps import PlanError
+from ctl.snapshot import Address, ClusterSnapshot, NodeView
+
+REMEDY = (
+    "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
+    "and the node evicts keys to make room."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Room:
+    """A node's memory. `limit_bytes` is 0 without a limit. The replication backlog may still grow by
+    `backlog_free_bytes`, which counts towards the limit.
+    """
+
+    address: Address
+    limit_bytes: int
+    used_bytes: int
+    policy: str
+    backlog_free_bytes: int
+
+    @classmethod
+    def of(cls, address: Address, info: Mapping[str, str]) -> Room:
+        def number(name: str) -> int:
+            return int(info.get(name, 0))
+
+        used_bytes = number("used_memory") - number("mem_not_counted_for_evict")
+        backlog_bytes = number("repl_backlog_size") * number("repl_backlog_active")
+        backlog_free_bytes = max(0, backlog_bytes - number("repl_backlog_histlen"))
+        return cls(
+            address, number("maxmemory"), used_bytes, info.get("maxmemory_policy", ""), backlog_free_bytes
+        )
+
+    @property
+    def evicts(self) -> bool:
+        """Whether the node evicts keys when it is full."""
+        return bool(self.limit_bytes) and self.policy != "noeviction"
+
+    def shortage(self, data_bytes: int) -> str | None:
+        """A sentence with the figures if `data_bytes` more do not fit; else None."""
+        needed_bytes = data_bytes + min(data_bytes, self.backlog_free_bytes)
+        if not self.limit_bytes or not data_bytes or self.used_bytes + needed_bytes <= self.limit_bytes:
+            return None
+        backlog = needed_bytes - data_bytes
+        return (
+            f"{self.address} has no room for about {size(data_bytes)} of keys"
+            + (f" and {size(backlog)} of replication backlog" if backlog else "")
+            + f": it uses {size(self.used_bytes)}, and its maxmemory is {size(self.limit_bytes)}"
+            + f" ({self.policy})"
+        )
+
+
+def limited_nodes(snapshot: ClusterSnapshot, primary: str) -> list[Room]:
+    """The nodes of a primary's shard that answer and have a maxmemory."""
+    members = (snapshot.member(primary), *snapshot.replicas_of(primary))
+    rooms = (Room.of(each.view.address, each.view.info) for each in members if each and each.view)
+    return [room for room in rooms if room.limit_bytes]
+
+
+def may_evict(snapshot: ClusterSnapshot, node: str) -> bool:
+    """Whether the node evicts keys when it is full."""
+    member = snapshot.member(node)
+    return bool(member and member.view and Room.of(member.view.address, member.view.info).evicts)
+
+
+def shortages(
+    snapshot: ClusterSnapshot, moves: Iterable[Move], replicas: Iterable[tuple[NodeView, str]]
+) -> Iterator[str]:
+    """A sentence for each node without room. `replicas` are nodes, each with the id of its future primary."""
+    incoming = Counter[str]()
+    for move in moves:
+        incoming[move.target] += move.size_bytes or 0
+    for target, data_bytes in incoming.items():
+        yield from filter(None, (room.shortage(data_bytes) for room in limited_nodes(snapshot, target)))
+    for view, primary in replicas:
+        member = snapshot.member(primary)
+        if member is None or member.view is None:
+            continue
+        own, theirs = Room.of(view.address, view.info), Room.of(member.view.address, member.view.info)
+        data_bytes = theirs.used_bytes + incoming[primary]
+        data_bytes = min(data_bytes, theirs.limit_bytes or data_bytes)  # a full cache hovers around its limit
+        if 0 < own.limit_bytes < data_bytes:
+            yield (
+                f"{own.address} has no room for the {size(data_bytes)} of {member.name}: "
+                f"its maxmemory is {size(own.limit_bytes)}"
+            )
+
+
+def refuse_shortages(found: Sequence[str]) -> None:
+    """Raises PlanError unless `found` is empty."""
+    if found:
+        raise PlanError("; ".join(found), REMEDY)

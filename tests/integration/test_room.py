@@ -1,0 +1,235 @@
+"""Moving, restoring or importing more data than a node has room for does not cost that node its own keys."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from click.testing import CliRunner
+
+from ctl.cli import cli
+from migrating import REDIS, SHOAL, SLOT, VALKEY, Node, attach, fill, form, moving, outcome, start_move
+from waiting import wait_until
+
+Start = Callable[..., Node]
+Ctl = Callable[..., dict[str, Any]]
+MB = 1 << 20
+OWN_KEYS = 200
+FLAG = "--ignore-maxmemory"
+
+
+@pytest.fixture
+def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ctl:
+    """Runs a verb of `ctl cluster` against a node's cluster, and returns its JSON document."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+
+    def invoke(node: Node, *words: object, status: int = 0) -> dict[str, Any]:
+        result = CliRunner().invoke(cli, ["cluster", *map(str, words), "--addr", node.address, "--json"])
+        assert result.exit_code == status, result.output
+        return dict(json.loads(result.stdout))
+
+    return invoke
+
+
+def limit(node: Node, room_bytes: int, policy: str = "allkeys-lru") -> None:
+    used_bytes = node.client.info("memory")["used_memory"]
+    node.client.config_set("maxmemory-policy", policy, "maxmemory", used_bytes + room_bytes)
+
+
+def filled_pair(start: Start, source_server: str = SHOAL, target_server: str = SHOAL) -> tuple[Node, Node]:
+    """A source with 16 MB in SLOT, and a target with keys of its own."""
+    source = start(server=source_server)
+    target = start("--repl-diskless-sync-delay", "0", server=target_server)
+    form(source, target)
+    fill(source, 1600, 10_000)
+    fill(target, OWN_KEYS, 10_000, "{a}")
+    return source, target
+
+
+def reshard(target: Node) -> tuple[object, ...]:
+    return ("reshard", "--to", target.server.port, "--slot", SLOT, "--yes")
+
+
+def assert_keeps_its_keys(node: Node) -> None:
+    assert (node.client.info("stats")["evicted_keys"], node.client.dbsize()) == (0, OWN_KEYS)
+
+
+# The node
+
+
+@pytest.mark.parametrize("pulled", [False, True], ids=["sent", "pulled"])
+@pytest.mark.parametrize("shape", ["many keys", "one value", "with a replica"])
+def test_an_import_fails_rather_than_evict(cluster_node: Start, pulled: bool, shape: str) -> None:
+    source, target = filled_pair(cluster_node)
+    if shape == "one value":
+        source.client.flushall()
+        source.client.set("{b}big", "v" * 16 * MB)
+    if shape == "with a replica":
+        replica = cluster_node("--replica-ignore-maxmemory", "no")
+        attach(replica, target)
+        limit(replica, 5 * MB)
+    limit(target, 7 * MB)
+    start_move(source, target, pulled=pulled)
+    assert "OOM" in outcome(target)["message"]
+    if pulled:
+        wait_until(lambda: target.task()["state"] == "canceled", "the import is not retried")
+    assert target.client.set("{a}0", "still accepted")
+    assert_keeps_its_keys(target)
+    if shape == "with a replica":
+        assert target.client.wait(1, 60_000) == 1
+        assert_keeps_its_keys(replica)
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_an_import_gives_way_to_the_targets_clients(cluster_node: Start, policy: str) -> None:
+    source, target = filled_pair(cluster_node)
+    with moving(source, target, pulled=False):
+        limit(target, 2 * MB, policy)
+        target.client.set("{a}0", "v" * 6 * MB)
+        assert "OOM" in outcome(target)["message"]
+    assert target.client.set("{a}1", "still accepted")
+    assert_keeps_its_keys(target)
+
+
+def test_a_full_cache_imports_empty_slots(cluster_node: Start) -> None:
+    source, target = cluster_node(), cluster_node()
+    form(source, target)
+    limit(target, 2 * MB)
+    with moving(source, target, pulled=False):
+        fill(target, 500, 10_000, "{a}")
+        wait_until(lambda: target.client.info("stats")["evicted_keys"], "it evicts for its own clients")
+    assert outcome(source)["state"] == "success"
+
+
+# Plans
+
+
+@pytest.mark.parametrize("server", [SHOAL, REDIS, VALKEY])
+def test_plans_check_for_room(cluster_node: Start, run: Ctl, server: str) -> None:
+    source, target = filled_pair(cluster_node, target_server=server)
+    limit(target, 7 * MB)
+    for words in (
+        reshard(target),
+        (*reshard(target), "--no-atomic"),
+        (*reshard(target), "--dry-run"),
+        ("rebalance", "--weight", f"{source.server.port}=0", "--yes"),
+        ("remove-node", source.server.port, "--yes"),
+    ):
+        refusal = run(source, *words, status=1)
+        assert refusal["error"].startswith(f"{target.address} has no room for about 1"), words
+        assert FLAG in refusal["hint"]
+    assert_keeps_its_keys(target)
+    assert source.keys() == 1600
+
+
+def test_a_saved_plan_is_checked_when_it_is_applied(cluster_node: Start, run: Ctl, tmp_path: Path) -> None:
+    source, target = filled_pair(cluster_node)
+    run(source, *reshard(target), "--out", tmp_path / "plan.json")
+    limit(target, 7 * MB)
+    assert "no room" in run(source, "apply", tmp_path / "plan.json", "--yes", status=1)["error"]
+    assert run(source, "resume")["title"] == "nothing is unfinished"
+    limit(target, 30 * MB)
+    assert run(source, "apply", tmp_path / "plan.json", "--yes")["atomic_slots"] == 1
+
+
+def test_replicas_need_room_too(cluster_node: Start, run: Ctl) -> None:
+    source, target = filled_pair(cluster_node)
+    replica, newcomer = cluster_node(), cluster_node("--maxmemory", "7mb")
+    attach(replica, target)
+    wait_until(lambda: len(source.client.cluster("NODES")) == 3, "the source knows the replica")
+    limit(replica, 7 * MB)
+    assert run(source, *reshard(target), status=1)["error"].startswith(f"{replica.address} has no room")
+    adding = ("add-node", newcomer.address, "--replica-of", source.server.port, "--yes")
+    assert run(source, *adding, status=1)["error"].startswith(f"{newcomer.address} has no room")
+
+
+def test_the_operator_of_a_cache_can_accept_evictions(cluster_node: Start, run: Ctl) -> None:
+    source, target = filled_pair(cluster_node)
+    limit(target, 7 * MB)
+    assert any("no room" in risk for risk in run(source, *reshard(target), FLAG, "--dry-run")["risks"])
+    done = run(source, *reshard(target), FLAG)
+    assert (done["slots"], done["atomic_slots"]) == (1, 0)
+    assert target.client.info("stats")["evicted_keys"] > 0
+    assert target.keys() > 0
+
+
+# Moves that fail
+
+
+@pytest.mark.parametrize(
+    ("server", "way"),
+    [(SHOAL, ()), (REDIS, ()), (SHOAL, ("--no-atomic",))],
+    ids=["sent", "pulled", "by MIGRATE"],
+)
+def test_a_move_that_runs_out_of_memory_says_so_and_can_be_resumed(
+    cluster_node: Start, run: Ctl, server: str, way: tuple[str, ...]
+) -> None:
+    source, target = filled_pair(cluster_node, source_server=server)
+    limit(target, 7 * MB, "noeviction")
+    failure = run(source, *reshard(target), FLAG, *way, status=1)
+    assert "OOM" in failure["error"]
+    assert "maxmemory" in failure["hint"]
+    assert "Nothing was changed" not in failure["hint"]
+    assert "no room" in run(source, "resume", status=1)["error"]
+    target.client.config_set("maxmemory", 0)
+    run(source, "resume")
+    assert target.keys() == 1600
+
+
+@pytest.mark.parametrize(
+    ("server", "arguments", "cause"),
+    [
+        (VALKEY, (), "Failed to process command"),
+        (REDIS, ("--rename-command", "ARMSET", ""), "The target could not run 1 of the commands"),
+    ],
+)
+def test_ctl_names_why_the_other_end_gave_up(
+    cluster_node: Start, run: Ctl, server: str, arguments: tuple[str, ...], cause: str
+) -> None:
+    source, target = cluster_node(), cluster_node(*arguments, server=server)
+    form(source, target)
+    source.order("ARSET", "{b}k", 5, "v")
+    assert cause in run(source, *reshard(target), status=1)["error"]
+
+
+# Restores and imports
+
+
+@pytest.mark.parametrize("verb", ["restore", "import"])
+def test_loading_keys_stops_before_a_node_evicts(
+    cluster_node: Start, run: Ctl, tmp_path: Path, verb: str
+) -> None:
+    source, target = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node()
+    for node in (source, target):
+        node.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
+        wait_until(lambda node=node: node.client.cluster("INFO")["cluster_state"] == "ok", "a cluster")
+    fill(source, 1600, 10_000)
+    fill(target, OWN_KEYS, 10_000, "{a}")
+    limit(target, 7 * MB)
+    if verb == "restore":
+        run(source, "backup", tmp_path / "backup")
+    words = (verb, tmp_path / "backup" if verb == "restore" else source.address, "--skip-existing", "--yes")
+    refusal = run(target, *words, status=1)
+    assert refusal["error"].startswith(f"{target.address} has no room")
+    assert FLAG in refusal["hint"]
+    assert target.client.info("stats")["evicted_keys"] == 0
+    run(target, *words, FLAG)
+    assert target.client.info("stats")["evicted_keys"] > 0
+
+
+def test_an_import_reports_evictions_that_it_could_not_foresee(
+    cluster_node: Start, shoal_node: Callable[..., Any], run: Ctl
+) -> None:
+    """Compressed values need far more memory than their payloads."""
+    port, target = shoal_node().port, cluster_node()
+    for number in range(100):
+        redis.Redis(port=port).hset(f"h{number}", "f", "v" * 100_000)
+    target.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
+    wait_until(lambda: target.client.cluster("INFO")["cluster_state"] == "ok", "a cluster")
+    fill(target, OWN_KEYS, 10_000, "{a}")
+    limit(target, 7 * MB)
+    assert "evict" in run(target, "import", f"127.0.0.1:{port}", "--scan", "--yes", status=1)["error"]
