@@ -131,6 +131,7 @@ def durability(examination: Examination) -> Iterator[Finding]:
         lambda member: (
             examination.directive(member, "appendonly") == "no"
             or examination.directive(member, "appendfsync") not in (None, "always")
+            or examination.directive(member, "no-appendfsync-on-rewrite") == "yes"
         )
     )
     if unsynced:
@@ -140,7 +141,7 @@ def durability(examination: Examination) -> Iterator[Finding]:
             f"replicas confirm writes that are not yet on the disks of {everywhere(examination, unsynced)}",
             "They are lost when all nodes of a shard lose power at once.",
             ids(unsynced),
-            "ctl cluster set-config appendonly yes appendfsync always",
+            "ctl cluster set-config appendonly yes appendfsync always no-appendfsync-on-rewrite no",
         )
     snapshot = examination.snapshot
     bound = [

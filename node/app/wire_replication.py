@@ -22,6 +22,8 @@ def make_replication(parts: Parts) -> Replication:
         replace_primary=lambda: _replace_primary(parts),
         may_reach=parts.faults.may_reach,
         tls=parts.tls.to_primary,
+        write_out=lambda: parts.aof.writer.write_out(),
+        written_offset=lambda: parts.aof.writer.offset_to_acknowledge,
         synced_offset=lambda: parts.aof.synced_offset(),
         hurry_sync=lambda: parts.aof.writer.hurry(),
         may_acknowledge=lambda: parts.cluster is None or parts.cluster.may_confirm(),

@@ -12,7 +12,8 @@ remain, min-replicas-policy decides. `refuse` answers each held write with an er
 writes before they run. `degrade` sends all replies at once, and logs a warning.
 
 An acknowledgement confirms a write only while this node leads. Once it is a replica, or a majority of the
-cluster may have replaced it, all held writes get the error, whatever the policy.
+cluster may have replaced it, all held writes get the error, whatever the policy. So does a write that
+this node could not append to its own append-only file.
 
 docs/durability.md describes the guarantee, and why elections preserve it.
 """
@@ -43,7 +44,7 @@ LATE_MS = 20
 
 class Confirmation:
     """One per node. `makes_stream` returns whether the node is a primary. `look_again` is called when
-    replicas turn out to be behind, and must call `update`.
+    replicas turn out to be behind, and must call `update`. `write_out` is `AofWriter.write_out`.
     """
 
     def __init__(
@@ -58,6 +59,7 @@ class Confirmation:
         acks: Acks,
         makes_stream: Callable[[], bool],
         look_again: Callable[[], None],
+        write_out: Callable[[], str],
     ) -> None:
         self._config = config
         self._log = log
@@ -69,6 +71,7 @@ class Confirmation:
         self._acks = acks
         self._makes_stream = makes_stream
         self._look_again = look_again
+        self._write_out = write_out
         self._held: deque[HeldReplies] = deque()
         self._timer: Timer | None = None
         self._spared: HeldReplies | None = None  # timed out, but was given a short extension
@@ -116,6 +119,11 @@ class Confirmation:
         """Holds the replies of the ending turn, or settles them at once if there is nothing to wait for."""
         if not (self._makes_stream() and self._leads):
             self._refuse([replies])  # we still led when the turn started
+            return
+        if why := self._write_out():  # after a restart without these writes, replicas would drop them too
+            self.unconfirmed += replies.refuse(
+                error(b"UNCONFIRMED The write was made, but is not in the append-only file: " + why.encode())
+            )
             return
         replies.offset = self._stream.data_offset
         if self._acks.count(replies.offset) >= self.required:

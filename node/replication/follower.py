@@ -98,6 +98,8 @@ class FollowerDeps:
     replace_primary: Callable[[], None]  # called when the primary has lost data that we still have
     may_reach: Callable[[str, int], bool]  # takes host and port; False while an injected fault blocks them
     tls: Callable[[], TlsClient | None]  # the TLS settings for the next connection
+    write_out: Callable[[], str]  # writes pending changes to our append-only file; returns the error, if any
+    written_offset: Callable[[], int]  # the stream offset that this file has; without a file, the applied one
     synced_offset: Callable[[], int | None]  # the stream offset that our append-only file has on disk
     hurry_sync: Callable[[], None]
     may_acknowledge: Callable[[], bool]  # False while a replica with less data may replace the primary
@@ -174,6 +176,7 @@ class Follower:
         self._on_link = on_link
         self._on_replaced = on_replaced
         self._on_new_history = on_new_history
+        self._is_awaited = False  # the primary is waiting for our next ACK
         self._asked = False  # the primary is waiting for our synced offset
         config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
@@ -229,7 +232,7 @@ class Follower:
         """Sends our offset to the primary now, not at the next second. With `synced`, also syncs the
         append-only file at once, and sends another ACK when that is done.
         """
-        self._asked = True
+        self._asked = self._is_awaited = True
         if synced:
             self.deps.hurry_sync()
         self._ack_now.set()
@@ -510,7 +513,10 @@ class Follower:
                 if not self.deps.may_acknowledge():
                     await trio.sleep(MAY_NOT_ACK_S)
                     continue
-                words = [b"REPLCONF", b"ACK", b"%d" % self._stream.offset]
+                if self._is_awaited:  # writes that an fsync has postponed would be left out
+                    self._is_awaited = False
+                    self.deps.write_out()
+                words = [b"REPLCONF", b"ACK", b"%d" % self.deps.written_offset()]
                 synced_offset = self.deps.synced_offset()
                 if synced_offset is not None:
                     words += [b"FACK", b"%d" % synced_offset]

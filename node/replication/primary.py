@@ -47,7 +47,7 @@ class Primary:
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `may_cut` returns whether a snapshot taken now would hold all of the stream's changes. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
-    `abort` is `Clients.abort`.
+    `abort` is `Clients.abort`, and `write_out` is `AofWriter.write_out`.
     """
 
     def __init__(
@@ -68,6 +68,7 @@ class Primary:
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
         abort: Callable[[Exception, list[Session]], None],
+        write_out: Callable[[], str],
     ) -> None:
         self.abort = abort
         self._config = config
@@ -97,6 +98,7 @@ class Primary:
             self.acks,
             makes_stream,
             self.update_guard,
+            write_out,
         )
         self.offset_held_until_ms = 0  # a fail-over compares offsets, so this node must not move its own
         self._selected_db = selected_db

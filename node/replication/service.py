@@ -97,7 +97,7 @@ class Replication:
             config, log, clock, stats, guards, timers, self.stream, snapshots, settle, self._spawn,
             lambda: self.is_primary, lambda: self.expected_replicas(), may_cut,
             lambda: 0 if self.is_primary else self.follower.selected_db,
-            self._choose_sink, clients.abort,
+            self._choose_sink, clients.abort, deps.write_out,
         )  # fmt: skip
         self.follower = Follower(
             config, log, clock, stats, self.stream, databases, changes, policy, disposal,

@@ -87,7 +87,8 @@ class Aof:
     @property
     def syncs_always(self) -> bool:
         """Whether the files would restore all data after a power failure, too."""
-        return self._config[directives.APPENDFSYNC] == "always"
+        config = self._config
+        return config[directives.APPENDFSYNC] == "always" and not config[directives.NO_APPENDFSYNC_ON_REWRITE]
 
     @property
     def is_starting(self) -> bool:

@@ -7,7 +7,9 @@ sent to clients or replicas. appendfsync decides when they are *synced*, that is
   fsync blocks the reactor, as in redis-server: 0.13 ms on the disk measured here, against 0.21 in a thread.
   On a disk error the node exits: the turn's changes cannot be undone, and nobody has seen them yet.
 - `everysec`: in a thread, once a second. Writes are postponed while the fsync is in progress, because the
-  kernel would block them; after two seconds they are made anyway (aof_delayed_fsync).
+  kernel would block them; after two seconds they are made anyway (aof_delayed_fsync). A killed process
+  loses postponed writes. So the durable mode (min-replicas-to-acknowledge) never postpones, and a replica in
+  any mode acknowledges only what it has written.
 - `no`: when the kernel decides.
 
 With the last two policies, a full or broken disk makes the node refuse clients' writes (MISCONF) until the
@@ -94,7 +96,7 @@ class AofWriter:
         self._appender: Appender | None = None
         self._retired: list[Appender] = []  # to be synced and closed
         self._fsync = "everysec"
-        self._stamps = False
+        self._stamps = self._is_durable = self._may_postpone = False
         # fsync in the thread
         self._syncing = False
         self._sync_wanted = trio.Event()
@@ -106,12 +108,19 @@ class AofWriter:
         self._write_error = ""
         self._sync_error = ""
         self._error_logged_s = self._reminded_s = -ERROR_LOG_PERIOD_S
-        config.on_change_of((directives.APPENDFSYNC, directives.AOF_TIMESTAMP_ENABLED), self._follow)
+        followed = (
+            directives.APPENDFSYNC,
+            directives.AOF_TIMESTAMP_ENABLED,
+            directives.MIN_REPLICAS_TO_ACKNOWLEDGE,
+        )
+        config.on_change_of(followed, self._follow)
         self._follow()
 
     def _follow(self) -> None:
         self._fsync = self._config[directives.APPENDFSYNC]
         self._stamps = self._config[directives.AOF_TIMESTAMP_ENABLED]
+        self._is_durable = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] > 0
+        self._may_postpone = self._fsync == "everysec" and not self._is_durable
 
     # Feeding
 
@@ -174,7 +183,7 @@ class AofWriter:
 
     def _write(self, *, force: bool = False) -> None:
         """Writes the pending data, unless an fsync postpones it; `force` never postpones."""
-        if self._syncing and self._fsync == "everysec" and not force and self._postpone():
+        if self._syncing and self._may_postpone and not force and self._postpone():
             return
         self._postponed_since_s = None
         appender = self._appender
@@ -339,6 +348,17 @@ class AofWriter:
         if self._synced.fed == self.fed:
             return Position(self.fed, self._deps.offset())  # the stream since then changed no data
         return self._synced
+
+    @property
+    def offset_to_acknowledge(self) -> int:
+        """The replication offset up to which all changes would survive a crash of this process.
+
+        Outside the durable mode, replica-ignore-disk-write-errors also counts changes that cannot be written.
+        """
+        ignores_errors = self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS] and not self._is_durable
+        if not self.has_unwritten or (self._write_error and ignores_errors):
+            return self._deps.offset()
+        return self._written.offset
 
     @property
     def has_unwritten(self) -> bool:

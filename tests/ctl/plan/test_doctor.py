@@ -150,6 +150,7 @@ def test_writes_that_replicas_confirm(found: Found) -> None:
     durable = {"min-replicas-to-acknowledge": "1", "appendonly": "yes", "appendfsync": "always"}
     assert found(config=durable).keys() == {"no-spare-replica"}
     assert "unsynced-writes" in found(config={**durable, "appendfsync": "everysec"})
+    assert "unsynced-writes" in found(config={**durable, "no-appendfsync-on-rewrite": "yes"})
     assert "unsynced-writes" in found(config={**durable, "appendonly": "no", "save": "3600 1"})
     assert found(config={**durable, "min-replicas-to-acknowledge": "0"}) == {}
 
