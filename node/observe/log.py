@@ -7,7 +7,6 @@ loglevel, logfile, log-format, log-timestamp-format and syslog-*.
 
 from __future__ import annotations
 
-import json
 import os
 import syslog
 import time
@@ -117,6 +116,8 @@ class Log:
                 f'message="{message.translate(_LOGFMT_UNSAFE)}"\n'
             )
         elif self.format == "json":
+            import json  # slow to import, and seldom needed
+
             fields = {
                 "pid": pid,
                 "role": _ROLE_NAMES[role],
