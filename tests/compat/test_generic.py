@@ -130,6 +130,9 @@ TTL a
 """
 
 EXPIRE = """
+SET last v PXAT 9223372036854775807
+EXPIRETIME last
+DEL last
 EXPIRE none 10 'a\\tb\\nc\\x00d'
 SET a v
 EXPIRE a 100

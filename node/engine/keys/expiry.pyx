@@ -114,12 +114,13 @@ cdef int persist(Request request) noexcept nogil:
 
 cdef int _reply_time(Request request, int64_t unit_ms, int64_t base_ms) noexcept nogil:
     cdef Key key
+    cdef int64_t left_ms
     if not request.read(&key, 1):
         return request.reply_integer(-2)
     if not key.record[0] & TIMED:
         return request.reply_integer(-1)
-    # Rounds to the nearest unit.
-    return request.reply_integer((max(deadline_of(key.record) - base_ms, 0) + unit_ms // 2) // unit_ms)
+    left_ms = max(deadline_of(key.record) - base_ms, 0)
+    return request.reply_integer(left_ms // unit_ms + (2 * (left_ms % unit_ms) >= unit_ms))  # to the nearest unit
 
 
 cdef int ttl(Request request) noexcept nogil:
