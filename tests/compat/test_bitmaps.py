@@ -1,8 +1,6 @@
-"""The group bitmap beside Redis 8.8: every option, every error, and random sequences."""
+"""The group bitmap beside Redis 8.8: every option and every error."""
 
 from __future__ import annotations
-
-import random
 
 import pytest
 
@@ -403,96 +401,3 @@ def test_payload_of_a_string_changed_in_place_is_restored_by_redis(pair):
     payload = pair.ours.call(b"DUMP", b"k").split(b"\r\n", 1)[1][:-2]
     assert pair.theirs.call(b"RESTORE", b"k", b"0", payload) == b"+OK\r\n"
     assert pair.theirs.call(b"GET", b"k") == pair.ours.call(b"GET", b"k")
-
-
-# Random sequences
-
-KEYS = [b"a", b"b", b"long"]
-NUMBERS = [0, 1, -1, 2, 3, 7, 8, 9, 15, 16, 31, 40, 63, 64, 100, -5, -64, 127, -129]
-EXTREMES = [2**31, 2**62, 2**63 - 1, -(2**63), -(2**62), 2**63]
-
-
-class Generator:
-    """Makes requests on strings of a few bytes, and on one that is long enough to be changed in place."""
-
-    def __init__(self, seed: int) -> None:
-        self._rng = random.Random(seed)
-
-    def sequence(self) -> list[tuple[str, list[bytes]]]:
-        makers = [self._bit, self._range, self._combine, self._field, self._field, self._string]
-        start = ("", [b"SETRANGE", b"long", b"8000", self._bytes()])
-        requests = [("", self._rng.choice(makers)()) for _ in range(120)]
-        return [start, *requests, *(("", [b"GET", key]) for key in KEYS)]
-
-    def _key(self) -> bytes:
-        return self._rng.choice(KEYS)
-
-    def _bytes(self) -> bytes:
-        return self._rng.choice([b"", b"\0", b"\xff\xff", b"12", b"abc", self._rng.randbytes(9)])
-
-    def _number(self) -> bytes:
-        return b"%d" % self._rng.choice(NUMBERS if self._rng.random() < 0.9 else EXTREMES)
-
-    def _offset(self) -> bytes:
-        return b"%d" % self._rng.choice([*range(80), 63_990, 64_010, 64_100, -1])
-
-    def _bit(self) -> list[bytes]:
-        word = self._rng.choice([b"SETBIT", b"SETBIT", b"GETBIT"])
-        bit = [self._rng.choice([b"0", b"1", b"1"])] if word == b"SETBIT" else []
-        return [word, self._key(), self._offset(), *bit]
-
-    def _range(self) -> list[bytes]:
-        ends = [self._number(), self._number(), self._rng.choice([b"BIT", b"byte"])]
-        if self._rng.random() < 0.5:
-            return [b"BITCOUNT", self._key(), *ends[: self._rng.choice([0, 2, 3])]]
-        return [b"BITPOS", self._key(), self._rng.choice([b"0", b"1"]), *ends[: self._rng.randint(0, 3)]]
-
-    def _combine(self) -> list[bytes]:
-        word = self._rng.choice([b"AND", b"OR", b"XOR", b"NOT"])
-        count = 1 if word == b"NOT" else self._rng.randint(1, 3)
-        return [b"BITOP", word, self._key(), *(self._key() for _ in range(count))]
-
-    def _field(self) -> list[bytes]:
-        words = [b"BITFIELD", self._key()]
-        for _ in range(self._rng.randint(1, 4)):
-            width = self._rng.choice([1, 2, 3, 5, 7, 8, 9, 16, 31, 32, 33, 62, 63])
-            kind = b"%c%d" % (self._rng.choice(b"iu"), width)
-            if self._rng.random() < 0.15:
-                kind = b"i64"
-            place = self._rng.choice([self._offset(), b"#%d" % self._rng.randint(0, 5)])
-            step = self._rng.choice(
-                [
-                    [b"GET", kind, place],
-                    [b"SET", kind, place, self._number()],
-                    [b"INCRBY", kind, place, self._number()],
-                ]
-            )
-            if self._rng.random() < 0.4:
-                words += [b"OVERFLOW", self._rng.choice([b"WRAP", b"SAT", b"FAIL"])]
-            words += step
-        return words
-
-    def _string(self) -> list[bytes]:
-        key = self._key()
-        choices = [
-            [b"SET", key, self._bytes()],
-            [b"APPEND", key, self._bytes()],
-            [b"SETRANGE", key, b"%d" % self._rng.randint(0, 12), self._bytes()],
-            [b"GETRANGE", key, self._number(), self._number()],
-            [b"STRLEN", key],
-            [b"COPY", key, self._key(), b"REPLACE"],
-        ]
-        return self._rng.choice(choices)
-
-
-def _sequence(seed: int) -> list[tuple[str, list[bytes]]]:
-    return Generator(seed).sequence()
-
-
-def test_random_sequences_reply_alike_and_leave_the_same(pair):
-    pair.check_sequences(_sequence, range(60))
-
-
-@pytest.mark.slow
-def test_random_sequences_reply_alike_for_long(pair):
-    pair.check_sequences(_sequence, range(60, 2000))

@@ -1,10 +1,6 @@
-"""The group hash beside Redis 8.8: every option, every error, and random sequences. Times to live of
-fields are younger than that server; they are in tests/node/commands/test_hashes_expiry.py.
-"""
+"""The group hash beside Redis 8.8: every option and every error. Field expiry is in test_newest.py."""
 
 from __future__ import annotations
-
-import random
 
 import pytest
 
@@ -309,62 +305,3 @@ def test_thresholds_follow_config_set(run_script):
         """,
         2,
     )
-
-
-KEYS = [b"a", b"b"]
-FIELDS = [b"f", b"g", b"h", b"", b"\xff\xfe", b"\xfd", b"12", b"f" * 64]
-VALUES = [b"", b"1", b"-5", b"3.5", b"\xfe\xff\r\n", b"x", b"v" * 64, b"9223372036854775807", b"q\xfd"]
-AMOUNTS = [b"1", b"-3", b"9223372036854775807", b"x"]
-FLOATS = [b"0.1", b"-2.5", b"1e3", b"inf", b"q"]
-LONG = b"v" * 65
-
-
-def _sequence(seed: int, length: int = 120) -> list[tuple[str, list[bytes]]]:
-    rng = random.Random(seed)
-    one = rng.choice
-    values = VALUES if seed % 3 else [*VALUES, LONG]
-    in_order = "" if seed % 3 else "*"
-
-    def request() -> tuple[str, list[bytes]]:
-        key, field = one(KEYS), one(FIELDS)
-        fields = rng.choices(FIELDS, k=rng.randint(1, 4))
-        pairs = [word for name in fields for word in (name, one(values))]
-        return one(
-            [
-                ("", [b"HSET", key, *pairs]),
-                ("", [b"HSET", key, *pairs]),
-                ("", [b"HMSET", key, *pairs]),
-                ("", [b"HSETNX", key, field, one(values)]),
-                ("", [b"HDEL", key, *fields]),
-                ("", [b"HDEL", key, *fields]),
-                ("", [b"HINCRBY", key, field, one(AMOUNTS)]),
-                ("", [b"HINCRBYFLOAT", key, field, one(FLOATS)]),
-                ("", [b"HGET", key, field]),
-                ("", [b"HMGET", key, *fields]),
-                ("", [b"HEXISTS", key, field]),
-                ("", [b"HSTRLEN", key, field]),
-                ("", [b"HLEN", key]),
-                (in_order, [b"HGETALL", key]),
-                (in_order, [b"HKEYS", key]),
-                (in_order, [b"HVALS", key]),
-                ("*", [b"HRANDFIELD", key, b"100", *one([[], [b"WITHVALUES"]])]),
-                ("*", [b"HSCAN", key, b"0", b"COUNT", b"100", b"MATCH", one([b"*", b"f*", b"?"])]),
-                ("", [b"OBJECT", b"ENCODING", key]),
-                ("", [b"COPY", key, one(KEYS), b"REPLACE"]),
-                ("", [b"RENAME", key, one(KEYS)]),
-                ("", [b"SET", key, b"string"]),
-                ("", [b"DEL", key]),
-            ]
-        )
-
-    state = [("*", [b"HGETALL", key]) for key in KEYS]
-    return [request() for _ in range(length)] + state
-
-
-def test_random_sequences(pair):
-    pair.check_sequences(_sequence, range(60))
-
-
-@pytest.mark.slow
-def test_random_sequences_for_long(pair):
-    pair.check_sequences(_sequence, range(60, 3000))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 BASICS = """
@@ -179,58 +177,3 @@ def test_estimates_of_many_elements_are_the_same(pair):
     requests.append(("", [b"GET", b"h"]))
     difference = pair.run_at_once(requests, 2)
     assert difference is None, difference
-
-
-# Random sequences
-
-KEYS = [b"a", b"b", b"c"]
-
-
-@pytest.fixture
-def sparse_limit_restored(pair):
-    yield
-    for wire in (pair.ours, pair.theirs):
-        assert wire.call(b"CONFIG", b"SET", b"hll-sparse-max-bytes", b"3000") == b"+OK\r\n"
-
-
-def _elements(rng: random.Random) -> list[bytes]:
-    count = rng.choice([0, 1, 1, 2, 5, 30, 200])
-    return [
-        b"%d" % rng.randrange(3000) if rng.random() < 0.5 else rng.randbytes(rng.randrange(20))
-        for _ in range(count)
-    ]
-
-
-def _sequence(seed: int) -> list[tuple[str, list[bytes]]]:
-    """Sparse strings are promoted at various lengths, some of them very soon."""
-    rng = random.Random(seed)
-    limit = b"%d" % rng.choice([0, 20, 50, 100, 1000, 3000, 3000, 8000, 16000])
-    requests = [[b"CONFIG", b"SET", b"hll-sparse-max-bytes", limit]]
-    for _ in range(60):
-        key, other = rng.choice(KEYS), rng.choice(KEYS)
-        requests.append(
-            rng.choice(
-                [
-                    [b"PFADD", key, *_elements(rng)],
-                    [b"PFADD", key, *_elements(rng)],
-                    [b"PFADD", key, *_elements(rng)],
-                    [b"PFCOUNT", key],
-                    [b"PFCOUNT", key, other],
-                    [b"PFMERGE", key, *rng.choices(KEYS, k=rng.randrange(3))],
-                    [b"GET", key],
-                    [b"COPY", key, other],
-                    [b"PFDEBUG", rng.choice([b"DECODE", b"ENCODING"]), key],
-                    [b"DEL", key],
-                ]
-            )
-        )
-    return [("", words) for words in [*requests, *([b"GET", key] for key in KEYS)]]
-
-
-def test_random_sequences_reply_alike_and_leave_the_same(pair, sparse_limit_restored):
-    pair.check_sequences(_sequence, range(60))
-
-
-@pytest.mark.slow
-def test_random_sequences_reply_alike_for_long(pair, sparse_limit_restored):
-    pair.check_sequences(_sequence, range(60, 1500))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 PUSH = """
@@ -340,61 +338,3 @@ SCRIPTS = {
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_replies_are_those_of_redis_server(run_script, name, protocol):
     run_script(SCRIPTS[name], protocol)
-
-
-NAMES = [b"a", b"b", b"c"]
-# Few of them, so that they meet again; the long ones make quicklists of several nodes.
-ITEMS = [b"", b"0", b"1", b"-5", b"x", b"y", b"z", b"\xff\xfe\xfd\x00", b"long" * 20, b"longer" * 500]
-INDICES = [b"0", b"1", b"2", b"-1", b"-2", b"3", b"10", b"-10", b"200", b"x"]
-COUNTS = [b"0", b"1", b"2", b"3", b"-1", b"-2", b"150", b"x"]
-
-
-def _sequence(seed: int, length: int = 150) -> list[tuple[str, list[bytes]]]:
-    """Requests that a seed stands for, and at the end all that the keys hold."""
-    rng = random.Random(seed)
-    items = ITEMS if rng.random() < 0.7 else [b"%d" % number for number in range(50)]
-
-    def some(most: int) -> list[bytes]:
-        return rng.choices(items, k=rng.randint(1, most))
-
-    def request() -> list[bytes]:
-        name, other, item = rng.choice(NAMES), rng.choice(NAMES), rng.choice(items)
-        index, last, count = rng.choice(INDICES), rng.choice(INDICES), rng.choice(COUNTS)
-        ends = rng.choices([b"LEFT", b"right"], k=2)
-        options = rng.choice([[], [b"COUNT", count], [b"RANK", index], [b"MAXLEN", count, b"COUNT", b"0"]])
-        return rng.choice(
-            [
-                [rng.choice([b"LPUSH", b"RPUSH"]), name, *some(5)],
-                [rng.choice([b"LPUSH", b"RPUSH"]), name, *some(200 if rng.random() < 0.2 else 3)],
-                [rng.choice([b"LPUSHX", b"RPUSHX"]), name, *some(2)],
-                [rng.choice([b"LPOP", b"RPOP"]), name],
-                [rng.choice([b"LPOP", b"RPOP"]), name, count],
-                [b"LRANGE", name, index, last],
-                [b"LINDEX", name, index],
-                [b"LLEN", name],
-                [b"LSET", name, index, item],
-                [b"LINSERT", name, rng.choice([b"BEFORE", b"AFTER"]), item, *some(1)],
-                [b"LREM", name, count, item],
-                [b"LTRIM", name, index, last] if rng.random() < 0.3 else [b"LTRIM", name, b"0", b"-2"],
-                [b"LPOS", name, item, *options],
-                [b"LMOVE", name, other, *ends],
-                [b"RPOPLPUSH", name, other],
-                [b"LMPOP", b"2", name, other, ends[0], *rng.choice([[], [b"COUNT", count]])],
-                [b"BLPOP", name, other, b"0.001"] if rng.random() < 0.2 else [b"LLEN", name],
-                rng.choice([[b"DEL", name], [b"SET", name, b"x"], [b"COPY", name, other, b"REPLACE"]])
-                if rng.random() < 0.3
-                else [b"RENAME", name, other],
-            ]
-        )
-
-    requests = [("", request()) for _ in range(length)]
-    return requests + [("", [b"LRANGE", name, b"0", b"-1"]) for name in NAMES]
-
-
-def test_random_sequences(pair):
-    pair.check_sequences(_sequence, range(100))
-
-
-@pytest.mark.slow
-def test_random_sequences_for_long(pair):
-    pair.check_sequences(_sequence, range(100, 3000))

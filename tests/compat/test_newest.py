@@ -369,33 +369,3 @@ def _polygons(seed: int) -> list[Request]:
 @pytest.mark.judge(VALKEY)
 def test_random_polygons_have_the_same_places_in_them(pair: Any) -> None:
     pair.check_sequences(_polygons, range(10))
-
-
-def _increments(seed: int) -> list[Request]:
-    rng = random.Random(seed)
-    steps = []
-    for _ in range(150):
-        if rng.random() < 0.9:
-            steps.append(_increment(rng))
-        else:
-            steps.append(rng.choice(["SET a 5 EX 1000", "SET b 5", "DEL c", "PERSIST a"]))
-        steps.append(f"{rng.choice(['GET', 'EXISTS', 'TTL'])} {rng.choice('abc')}")
-    return requests("\n".join(steps))
-
-
-def _increment(rng: random.Random) -> str:
-    is_float = rng.random() < 0.4
-    numbers = ["0", "1", "-1", "7", "-30", "100"]
-    numbers += ["0.1", "-2.5", "1e3"] if is_float else ["9223372036854775807", "x"]
-    words = ["INCREX", rng.choice("abc")]
-    if is_float or rng.random() < 0.7:
-        words += ["BYFLOAT" if is_float else "BYINT", rng.choice(numbers)]
-    for word in ("LBOUND", "UBOUND"):
-        if rng.random() < 0.4:
-            words += [word, rng.choice(numbers)]
-    options = ["SATURATE", "ENX", "PERSIST", "EX 100", "PX 200000", "PXAT 99999999999999", "EXAT 1"]
-    return " ".join(words + rng.sample(options, k=rng.choice([0, 0, 1, 1, 2])))
-
-
-def test_random_increments(pair: Any) -> None:
-    pair.check_sequences(_increments, range(20))

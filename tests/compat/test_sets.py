@@ -1,8 +1,6 @@
-"""The group set beside Redis 8.8: every option, every error, and random sequences."""
+"""The group set beside Redis 8.8: every option and every error."""
 
 from __future__ import annotations
-
-import random
 
 import pytest
 
@@ -327,60 +325,3 @@ def test_sets_of_integers_at_their_threshold(run_script, count):
         """,
         2,
     )
-
-
-KEYS = [b"a", b"b", b"c"]
-SMALL = [b"%d" % n for n in range(12)]
-TEXTS = [b"x", b"", b"\xff\xfe", b"-1", b"07", b"y\xfd", b"9223372036854775808", b"m" * 65]
-
-
-def _sequence(seed: int, length: int = 120) -> list[tuple[str, list[bytes]]]:
-    rng = random.Random(seed)
-    one = rng.choice
-    pool = SMALL if seed % 3 == 0 else SMALL[:6] + TEXTS
-    algebra = [b"SINTER", b"SUNION", b"SDIFF"]
-
-    def request() -> tuple[str, list[bytes]]:
-        key, member = one(KEYS), one(pool)
-        members = rng.choices(pool, k=rng.randint(1, 5))
-        some = rng.choices(KEYS, k=rng.randint(1, 3))
-        return one(
-            [
-                ("", [b"SADD", key, *members]),
-                ("", [b"SADD", key, *members]),
-                ("", [b"SADD", key, member]),
-                ("", [b"SREM", key, *members]),
-                ("", [b"SREM", key, member]),
-                ("", [b"SMOVE", key, one(KEYS), member]),
-                ("", [b"SISMEMBER", key, member]),
-                ("", [b"SMISMEMBER", key, *members]),
-                ("", [b"SCARD", key]),
-                ("*", [b"SMEMBERS", key]),
-                ("*", [b"SPOP", key, b"100"]),
-                ("*", [b"SRANDMEMBER", key, b"100"]),
-                ("*", [b"SSCAN", key, b"0", b"COUNT", b"100", b"MATCH", one([b"*", b"?", b"1*"])]),
-                ("*", [one(algebra), *some]),
-                ("*", [one(algebra), *some]),
-                ("", [one(algebra) + b"STORE", key, *some]),
-                ("", [b"SINTERCARD", b"%d" % len(some), *some]),
-                ("", [b"SINTERCARD", b"%d" % len(some), *some, b"LIMIT", b"2"]),
-                ("*", [b"SORT", key, b"ALPHA"]),
-                ("", [b"SORT", key, b"BY", b"nosort", b"STORE", one(KEYS)]),
-                ("*", [b"LRANGE", key, b"0", b"-1"]),
-                ("", [b"COPY", key, one(KEYS), b"REPLACE"]),
-                ("", [b"RENAME", key, one(KEYS)]),
-                ("", [b"DEL", key]),
-            ]
-        )
-
-    state = [("*", [b"SMEMBERS", key]) for key in KEYS]
-    return [request() for _ in range(length)] + state
-
-
-def test_random_sequences(pair):
-    pair.check_sequences(_sequence, range(60))
-
-
-@pytest.mark.slow
-def test_random_sequences_for_long(pair):
-    pair.check_sequences(_sequence, range(60, 3000))

@@ -1,7 +1,4 @@
-"""The group sorted-set beside Redis 8.8: every option, and every error.
-
-Random sequences are in test_zsets_sequences.py.
-"""
+"""The group sorted-set beside Redis 8.8: every option, and every error."""
 
 from __future__ import annotations
 

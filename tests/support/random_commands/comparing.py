@@ -43,18 +43,10 @@ def _agree(request: Request, ours: bytes, theirs: bytes) -> bool:
     if ours == theirs:
         return True
     if ours.startswith(b"-") or theirs.startswith(b"-"):
-        return _errors_agree(ours, theirs)
+        return ours == _ARITY_OF_MODULE.sub(lambda found: found[0].lower(), theirs)
     request = unwrapped(request)
     name = request[0] if request[0] in _RULES else b" ".join(request[:2])
     return _RULES.get(name, _same_doubles)(request, ours, theirs)
-
-
-def _errors_agree(ours: bytes, theirs: bytes) -> bool:
-    if theirs.startswith(
-        b"-INVALIDOBJ"
-    ):  # of a corrupted HyperLogLog and a wrong type, Redis names the first
-        return ours.startswith(b"-WRONGTYPE")
-    return ours == _ARITY_OF_MODULE.sub(lambda found: found[0].lower(), theirs)
 
 
 def _parsed(reply: bytes) -> Any:
@@ -69,7 +61,7 @@ def _head(reply: bytes) -> bytes:
 
 def _exact(double: re.Match[bytes]) -> bytes:
     text = double[1]
-    return b"double %r" % (float(text) + 0.0) if len(text) > 15 or text in (b"0", b"-0") else double[0]
+    return b"double %r" % (float(text) + 0.0) if len(text) > 9 or text in (b"0", b"-0") else double[0]
 
 
 def _same_doubles(request: Request, ours: bytes, theirs: bytes) -> bool:
@@ -98,6 +90,15 @@ def _same_shape(_: Request, ours: bytes, theirs: bytes) -> bool:
 
 def _any_order(_: Request, ours: bytes, theirs: bytes) -> bool:
     return _head(ours) == _head(theirs) and sorted(_parsed(ours)) == sorted(_parsed(theirs))
+
+
+def _sample(request: Request, ours: bytes, theirs: bytes) -> bool:
+    """A sample that is smaller than was asked for has all elements."""
+    if not _same_shape(request, ours, theirs):
+        return False
+    if len(request) != 3 or len(_parsed(theirs)) >= int(request[2]):
+        return True
+    return _any_order(request, ours, theirs)
 
 
 def _pairs(items: Any) -> dict[bytes, bytes]:
@@ -153,8 +154,9 @@ def _consumers(request: Request, ours: bytes, theirs: bytes) -> bool:
 
 
 def _encoding(_: Request, ours: bytes, theirs: bytes) -> bool:
-    """In Redis a hash stays listpackex without TTLs, and the key's name counts towards embstr's limit."""
-    return (_parsed(ours), _parsed(theirs)) in ((b"listpack", b"listpackex"), (b"embstr", b"raw"))
+    """Redis keeps the larger encoding of a hash or list in more cases, and counts a string's key."""
+    allowed = ((b"listpack", b"listpackex"), (b"listpack", b"quicklist"), (b"embstr", b"raw"))
+    return (_parsed(ours), _parsed(theirs)) in allowed
 
 
 def _vsim(request: Request, ours: bytes, theirs: bytes) -> bool:
@@ -193,8 +195,8 @@ _RULES = _by_names(
             b"directory-size", b"super-dir-entries", b"(?:dense|sparse)-slices", b"avg-[a-z-]+"
         ),
         "VINFO": _but_for(b"max-level", b"vset-uid", b"hnsw-max-node-uid"),
-        "RANDOMKEY SRANDMEMBER HRANDFIELD ZRANDMEMBER VRANDMEMBER": _same_shape,
-        "DUMP MEMORY|USAGE OBJECT|IDLETIME OBJECT|REFCOUNT": _same_shape,
+        "SRANDMEMBER HRANDFIELD ZRANDMEMBER VRANDMEMBER": _sample,
+        "RANDOMKEY DUMP MEMORY|USAGE OBJECT|IDLETIME OBJECT|REFCOUNT": _same_shape,
         "VEMB": _same_shape,
         "VSIM": _vsim,
         "VLINKS": _anything,

@@ -17,8 +17,8 @@ from random_commands.shrinking import shown
 from wire import Wire, packed
 
 CLIENTS = 3
-_BETWEEN, _BETWEEN_REPLY = packed([[b"ECHO", b"between steps"]]), b"$13\r\nbetween steps\r\n"
-_LAST, _LAST_REPLY = packed([[b"ECHO", b"after the steps"]]), b"$15\r\nafter the steps\r\n"
+_BETWEEN, _BETWEEN_REPLY = packed([[b"PING", b"between steps"]]), b"$13\r\nbetween steps\r\n"
+_LAST, _LAST_REPLY = packed([[b"PING", b"after the steps"]]), b"$15\r\nafter the steps\r\n"
 _EVENTS = (b"EA", b"KEAnoc", b"ASTIV")
 """Not keymiss: Redis sends it for each of a command's lookups, in the order of its own tables."""
 _READS = {
@@ -94,13 +94,17 @@ def _reset(wire: Wire) -> None:
     defaults = [argument for setting in directives(None) for argument in setting]
     defaults += [b"notify-keyspace-events", b""]
     requests = [[b"FLUSHALL"], [b"FUNCTION", b"FLUSH"], [b"SCRIPT", b"FLUSH"], [b"CONFIG", b"SET", *defaults]]
+    # Leaving an LRU policy ends the recording of accesses that OBJECT IDLETIME has started.
+    requests += [
+        [b"CONFIG", b"SET", b"maxmemory-policy", policy] for policy in (b"allkeys-lru", b"noeviction")
+    ]
     wire.socket.sendall(packed(requests) + _LAST)
     replies = wire.receive_until(_LAST_REPLY)
     assert replies == b"+OK\r\n" * len(requests), replies
 
 
 def _compare(ours: Wire, theirs: Wire, steps: list[Step]) -> Difference | None:
-    """An ECHO between the steps lets `split` find their replies, which is much quicker than parsing them."""
+    """A PING between the steps lets `split` find their replies, which is much quicker than parsing them."""
     data = _BETWEEN.join(map(packed, steps)) + _LAST
     ours.socket.sendall(data)
     theirs.socket.sendall(data)

@@ -11,6 +11,7 @@ from itertools import accumulate
 from random_commands import scripts
 from random_commands.known_differences import commands_left_out, is_known_difference
 from random_commands.preparing import prepared
+from random_commands.repairing import REPAIRS
 from random_commands.settings import THRESHOLDS
 from random_commands.table import FAMILIES, GENERIC, SERVER, Command, commands
 from random_commands.values import BURSTS, Values, pool
@@ -23,8 +24,8 @@ with its preparation. After a step the client is in no transaction.
 
 _WEIGHTS = {
     "flushall": 0.02, "flushdb": 0.02, "swapdb": 0.1, "select": 0.1, "move": 0.3, "pfdebug": 0.2,
-    "xgroup|create": 3, "xreadgroup": 4, "xgroup|destroy": 0.2, "object|encoding": 5, "arset": 3, "sort": 5,
-    "sort_ro": 3,
+    "xcfgset": 0.3, "xreadgroup": 4, "xgroup|destroy": 0.2, "object|encoding": 5, "arset": 3, "sort": 5,
+    "sort_ro": 3, "object|idletime": 0.1,
 }  # fmt: skip
 _JUNK = pool("junk", "", b"\x00", "-", "1x")
 
@@ -48,21 +49,23 @@ class Generator:
         first = list(FAMILIES)[seed % len(FAMILIES)]
         self._families = list(dict.fromkeys([first, *rng.sample(list(FAMILIES), rng.choice((0, 1, 3)))]))
         values.families = [family.encode() for family in self._families]
-        groups, left_out = {*self._families, GENERIC}, commands_left_out(values) if for_redis else ()
+        groups = {*self._families, GENERIC}
+        self._left_out = left_out = commands_left_out(values) if for_redis else set()
         self._chosen = [
             each for each in self._commands.values() if each.group in groups and each.title not in left_out
         ]
         self._server_titles = [title for title, each in self._commands.items() if each.group == SERVER]
-        self._restores = "restore" not in left_out
         self._thresholds = list(accumulate(map(self._weight, self._chosen)))
         self._share_of_bursts = rng.choice((0, 0.003, 0.02))
+        self._share_of_transactions = rng.choice((0, 0, 0.01, 0.1))
+        self._share_of_scripts = rng.choice((0, 0.03, 0.2))
         self._share_of_settings = rng.choice((0, 0, 0.005))
 
     def _weight(self, command: Command) -> float:
         weight = _WEIGHTS.get(command.title, 1) * self._values.pick((0.1, 1, 1, 3))
         if command.group == GENERIC:
             return weight * 0.1 * len(self._families)
-        return weight + 5 if command.title == FAMILIES[command.group] else weight
+        return weight + 4 if command.title in (FAMILIES[command.group], "xgroup|create") else weight
 
     def __iter__(self) -> Iterator[Request]:
         for step in self.steps():
@@ -83,13 +86,13 @@ class Generator:
             return self._step("config|set", [b"CONFIG", b"SET", name, b"%d" % values.pick(THRESHOLDS[name])])
         if 0.005 < kind < 0.007:
             return [[b"HELLO", values.pick((b"2", b"3"))]]
-        if 0.007 < kind < 0.012 and self._restores:
+        if 0.007 < kind < 0.012 and "restore" not in self._left_out:
             return [scripts.dump_and_restore(values)]
         if 0.012 < kind < 0.012 + self._share_of_bursts:
             return self._burst()
-        if 0.94 < kind < 0.95:
+        if 0.035 < kind < 0.04:
             return [[b"COMMAND", b"GETKEYS", *self.request(self._command().title)]]
-        if kind < 0.95:
+        if kind < 1 - self._share_of_transactions:
             return self._anywhere(in_transaction=False)
         queued = [request for _ in range(values.below(5)) for request in self._anywhere(in_transaction=True)]
         return [[b"MULTI"], *queued, [b"DISCARD" if values.random() < 0.05 else b"EXEC"]]
@@ -101,6 +104,8 @@ class Generator:
         values.may_block = may_block
         request = command.name.copy()
         command.write_arguments(values, request)
+        if title in REPAIRS and not values.is_edge():
+            REPAIRS[title](values, request)
         return request
 
     def server_request(self, first_client_id: int) -> Request:
@@ -121,9 +126,10 @@ class Generator:
         """A request, perhaps malformed or in a script, after what it needs."""
         values = self._values
         command = self._command()
-        in_script = values.random() < (0.8 if command.is_blocking and not in_transaction else 0.08)
+        would_wait = command.is_blocking and not in_transaction
+        in_script = values.random() < (0.8 if would_wait else self._share_of_scripts)
         request = self.request(command.title, may_block=in_script or in_transaction)
-        if values.random() < 0.03 and (values.may_block or not command.is_blocking):
+        if values.random() < 0.03 and (in_script or not would_wait):
             self._damage(request)
         step = self._step(command.title, request)
         if step and in_script:
@@ -152,6 +158,8 @@ class Generator:
         values = self._values
         family, size = values.pick(self._families), values.pick(BURSTS)
         title = FAMILIES[family]
+        if title in self._left_out:
+            return []
         if family in ("string", "bitmap", "stream", "module"):  # their commands add one element
             return [each for _ in range(size // 4) for each in self._step(title, self.request(title))]
         values.start_burst(size)

@@ -65,6 +65,11 @@ def _restore(request: list[bytes]) -> bool:
     return request[2:3] == [b"%d" % MAX] and b"ABSTTL" not in request
 
 
+def _msetex(request: list[bytes]) -> bool:
+    """A time in the past stores keys that each server removes when it likes."""
+    return any(len(time) < 5 for time in _following(request, b"EXAT", b"PXAT"))
+
+
 def _sort(request: list[bytes]) -> bool:
     """The order of elements with equal weights is undefined if the weights are compared as text."""
     return b"ALPHA" in request and any(b"*" in pattern for pattern in _following(request, b"BY"))
@@ -83,6 +88,11 @@ def _vadd(request: list[bytes]) -> bool:
     return b"" in _following(request, b"SETATTR")
 
 
+def _xsetid(request: list[bytes]) -> bool:
+    """Redis's count of added entries overflows."""
+    return any(map(_is_huge, _following(request, b"ENTRIESADDED")))
+
+
 def _vrandmember(request: list[bytes]) -> bool:
     """The lowest count crashes Redis."""
     return b"%d" % MIN in request[2:3]
@@ -92,6 +102,7 @@ _TESTS: dict[str, Test] = {
     "argrep": _argrep,
     "config|set": _config_set,
     "lset": _lset,
+    "msetex": _msetex,
     "restore": _restore,
     "restore-asking": _restore,
     "set": _set,
@@ -101,6 +112,7 @@ _TESTS: dict[str, Test] = {
     "vrandmember": _vrandmember,
     "xautoclaim": _xautoclaim,
     "xreadgroup": _xreadgroup,
+    "xsetid": _xsetid,
 }
 
 
@@ -113,6 +125,7 @@ def commands_left_out(values: Values) -> set[str]:
     titles = set(_ENCODE_OTHERWISE) if values.random() < 0.4 else {"object|encoding"}
     if b"hyperloglog" in values.families:
         titles.add("watch")  # in Redis PFCOUNT aborts transactions when it caches its result
+        titles.update(("append", "bitfield", "bitop", "setbit", "setrange"))  # they would corrupt one
     if b"module" in values.families:
         # Redis cannot copy a vector set, and a VADD that is refused still aborts transactions.
         titles |= {"copy", "watch"}

@@ -31,11 +31,15 @@ def _recorded_id(values: Values) -> bytes:
     )
 
 
+def _any_encoding(values: Values) -> bytes:
+    return b"%c%d" % (values.pick(b"iu"), 1 + values.below(63))
+
+
 def _bit_offset(values: Values) -> bytes:
     return b"#%d" % values.below(20) if values.random() < 0.3 else values.offset()
 
 
-_DATABASE = one_of(0, 0, 0, 0, 1, edges=(-1, 16, "x", 2**31, MAX))
+_DATABASE = one_of(0, 0, 0, 1, edges=(-1, 16, "x", 2**31, MAX))
 _PATTERN = one_of(
     "*", "*", "a*", "?", "*1*", "[a-c]*", "[^a]", "m*", "*:0", edges=("", "[", "\\", "[b-a]", "a\\")
 )
@@ -61,7 +65,7 @@ _TYPE = one_of("string", "list", "set", "zset", "hash", "stream", "array", "vect
 _BIT = one_of(0, 1, edges=(2, -1, "x", ""))
 _SMALL = one_of(0, 1, 5, 200, edges=(-1, 256, "x", MAX))
 _ANY_BOUND = either(Values.index, Values.index, Values.score_bound, Values.lex_bound)
-_GROUP = one_of("g", "g", "g", "h", edges=("", "G", "g" * 70))
+_GROUP = one_of(*"gggggh", edges=("", "G", "g" * 70))
 
 _BY_NAME: list[tuple[str, str, Source]] = [
     # Patterns for commands, names of arguments, and the source. The first line that fits is used.
@@ -69,7 +73,8 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("sort*", "key", either(_key_of(b"list"), _key_of(b"set"), _key_of(b"sorted-set"), Values.key)),
     ("sort*", "by-pattern get-pattern", _sort_pattern),
     ("zunion* zinter* zdiff*", "key", either(Values.key, Values.key, Values.key, _key_of(b"set"))),
-    ("select swapdb move copy", "index index1 index2 db destination-db", _DATABASE),
+    ("move", "db", one_of(0, 1, edges=(-1, 16, "x"))),
+    ("select swapdb copy", "index index1 index2 destination-db", _DATABASE),
     ("hello", "protover", one_of(2, 3, edges=(1, 4, "x"))),
     ("restore*", "ttl", either(one_of(0), Values.ttl_ms)),
     ("restore*", "seconds frequency", _SMALL),
@@ -80,7 +85,7 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("?randmember hrandfield arlastitems", "count", Values.bounded_amount),
     ("setrange setbit", "offset", Values.offset),
     ("bitfield*", "offset", _bit_offset),
-    ("bitfield*", "encoding", _ENCODING),
+    ("bitfield*", "encoding", either(_ENCODING, _any_encoding)),
     ("getbit", "offset", either(Values.offset, Values.index)),
     ("setbit bitpos", "value bit", _BIT),
     ("increx", "lowerbound upperbound", either(Values.integer, Values.integer, Values.double)),

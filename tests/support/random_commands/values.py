@@ -37,7 +37,7 @@ EDGE_FLOATS = pool(
     *("inf", "-inf", "+inf", "Infinity", "nan", "1e308", "-1e308", "1e400", "5e-324", "1e-400", "0x10", ".5"),
     *("5.", "1e", "", "x", " 1", "1 ", "1e17", "1e21", "-0.0", 2**53 + 1, 2**52, MAX, MIN, 0.1 + 0.2),
 )
-SHORT = pool("a", "b", "c", "d", "ab", "abc", "abd", "B", "", b"\x00", b"a\x00b", b"\xff\r\n", "a b", "é")
+SHORT = pool("a", "b", "c", "d", "ab", "abc", "abd", "B", "", b"\x00", b"a\x00b", b"\xfd\xff\r\n", "a b", "é")
 SIZES = (2, 7, 8, 9, 20, 31, 32, 43, 44, 45, 63, 64, 65)
 LONG_SIZES = (126, 127, 128, 254, 255, 256, 300, 301, 1000, 4090, 4096, 8180, 8192, 9000, 9000, 16_384)
 BURSTS = (5, 17, 17, 40, 40, 127, 128, 129, 300, 511, 512, 513)
@@ -70,6 +70,8 @@ class Values:
         self._place = rng.choice(PLACES)
         self._spread = rng.choice((0.5, 5, 60))
         self._dimensions = rng.choice((1, 3, 3, 17, 70))
+        self.projection = [b"REDUCE", b"2"] if self._dimensions > 2 and rng.random() < 0.2 else []
+        self.vector_options = [rng.choice((b"Q8", b"BIN", b"NOQUANT")), b"M", rng.choice((b"4", b"16"))]
 
     def _pool_of_elements(self) -> list[bytes]:
         rng = self.rng
@@ -107,7 +109,7 @@ class Values:
 
     def key_of(self, family: bytes) -> bytes:
         """The first key of a family is used most, so that it grows."""
-        return b"%b%b:%d" % (self.prefix, family, self.random() ** 2 * KEYS_PER_FAMILY)
+        return b"%b%b:%d" % (self.prefix, family, self.random() ** 3 * KEYS_PER_FAMILY)
 
     def element(self) -> bytes:
         if self._next_in_burst:
@@ -235,10 +237,12 @@ class Values:
     # --- streams ---
 
     def new_id(self) -> bytes:
-        if self.random() < self.edginess / 5:
+        if self.random() < self.edginess / 10:
             return self.pick(_EDGE_IDS)
-        self._last_id_ms += self.random() < 0.6
-        return self.pick((b"%d-*", b"%d-*", b"%d-*", b"%d", b"%d-1")) % self._last_id_ms
+        if self.random() < 0.3:
+            return b"%d-*" % self._last_id_ms
+        self._last_id_ms += 1
+        return self.pick((b"%d-*", b"%d", b"%d-0", b"%d-1")) % self._last_id_ms
 
     def future_id(self) -> bytes:
         """Once a stream has this ID or a later one, the IDs that it generates do not depend on the clock."""
