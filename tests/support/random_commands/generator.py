@@ -91,7 +91,9 @@ class Generator:
         if 0.012 < kind < 0.012 + self._share_of_bursts:
             return self._burst()
         if 0.035 < kind < 0.04:
-            return [[b"COMMAND", b"GETKEYS", *self.request(self._command().title)]]
+            return self._step(
+                "command|getkeys", [b"COMMAND", b"GETKEYS", *self.request(self._command().title)]
+            )
         if kind < 1 - self._share_of_transactions:
             return self._anywhere(in_transaction=False)
         queued = [request for _ in range(values.below(5)) for request in self._anywhere(in_transaction=True)]

@@ -36,6 +36,11 @@ def _set(request: list[bytes]) -> bool:
     return b"GET" in request and any(len(each) != 16 for each in _following(request, b"IFDEQ", b"IFDNE"))
 
 
+def _getkeys(request: list[bytes]) -> bool:
+    """Of several targets of GEORADIUS, Redis reports only one."""
+    return len(_following(request, b"STORE", b"STOREDIST")) > 1
+
+
 def _config_set(request: list[bytes]) -> bool:
     """In Redis a small array keeps its slice size, and a list its nodes, when these limits change."""
     return request[2] in (b"ARRAY-SLICE-SIZE", b"LIST-MAX-LISTPACK-SIZE")
@@ -100,6 +105,7 @@ def _vrandmember(request: list[bytes]) -> bool:
 
 _TESTS: dict[str, Test] = {
     "argrep": _argrep,
+    "command|getkeys": _getkeys,
     "config|set": _config_set,
     "lset": _lset,
     "msetex": _msetex,
