@@ -147,6 +147,8 @@ def _stream(key: bytes, stream: Stream) -> Iterator[Words]:
     while entries := stream.entries(following, count=ITEMS_PER_COMMAND):
         for entry in entries:
             yield [b"XADD", key, format_id(entry.id), *entry.items]
+        if entries[-1].id == stream.last_id:  # which may be the highest ID that there is
+            break
         following = entries[-1].id + 1
     if not len(stream):  # a stream without entries: one is added and trimmed at once
         yield [b"XADD", key, b"MAXLEN", b"0", format_id(stream.last_id or 1), b"x", b"y"]
