@@ -4,13 +4,18 @@
 Every range is converted to a span of ranks, whether it is returned, stored, counted or removed. Score bounds
 are parsed like C's strtod, which is more lenient than the parser for other numbers.
 
+A write with a lexicographical range is propagated with ranks. If the scores differ, what such a range selects
+depends on the encoding, and a replica's may be another.
+
 Source: the pages of these commands; t_zset.c of Redis 7.2 for what counts as a bound.
 """
 
 from libc.stdint cimport int64_t
+from libc.string cimport strlen
 
 from node.engine.command cimport whole
 from node.engine.doubles cimport parse_bound
+from node.engine.numbers cimport write_integer
 from node.engine.records cimport DOUBLE, new_record
 from node.engine.request cimport FOUND, REFUSED, Key, Request
 from node.engine.table cimport hash_of, insert
@@ -190,6 +195,20 @@ cdef int zrevrangebylex(Request request) noexcept nogil:
     return _reply_range(request, BY_LEX, True)
 
 
+cdef void _retell_by_rank(Request request, const char* name, int keys, Span span) noexcept nogil:
+    """Propagates the command `name` with the request's first `keys` arguments and the span's ranks."""
+    cdef char[20] digits
+    cdef int word
+    if span.start == span.stop:
+        span.start = span.stop = 1  # the last rank must not be -1
+    request.retell(keys + 3)
+    request.retell_word(name, strlen(name))
+    for word in range(1, keys + 1):
+        request.retell_word(request.words[word], request.sizes[word])
+    request.retell_word(digits, write_integer(digits, span.start))
+    request.retell_word(digits, write_integer(digits, span.stop - 1))
+
+
 cdef int zrangestore(Request request) noexcept nogil:
     cdef Range wanted
     cdef Key key
@@ -217,7 +236,10 @@ cdef int zrangestore(Request request) noexcept nogil:
                 hash_of(member.text, member.size)
             )
         order_all(stored)
-    return store_zset(request, 1, stored, b"zrangestore")
+    store_zset(request, 1, stored, b"zrangestore")
+    if found and wanted.by == BY_LEX and request.change_count:
+        _retell_by_rank(request, b"ZRANGESTORE", 2, span)
+    return 0
 
 
 # Counting and removing
@@ -274,6 +296,8 @@ cdef int _remove(Request request, int by, const char* event) noexcept nogil:
         if span.start != span.stop:
             request.changed(&key, c"z", event)
             drop_if_empty(request, &key)
+            if by == BY_LEX:
+                _retell_by_rank(request, b"ZREMRANGEBYRANK", 1, span)
     return request.reply_integer(span.stop - span.start)
 
 
