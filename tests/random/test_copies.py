@@ -1,0 +1,135 @@
+"""After random commands, every copy of a node's data equals the original: see random_commands/copies.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from functools import partial
+
+import pytest
+
+from forked import ForkedNode
+from random_commands.clients import PATIENT, Turn, turns
+from random_commands.copies import REPLICA, CheckError, Nodes, Standalone, Start
+from random_commands.moving_slot import Cluster, turns_with_migration
+from random_commands.nodes import Node
+from random_commands.search import Search
+from random_commands.seeds import seeds
+
+COMMANDS_PER_SEED = 4000
+IO_THREADS = ("--io-threads", "3", "--events-per-io-thread", "0")
+MAX = 2**63 - 1
+
+
+@pytest.fixture(scope="module")
+def start(
+    fork_node: Callable[..., ForkedNode],
+    free_port: Callable[[], int],
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Start:
+    def start(name: str, *arguments: str) -> Node:
+        return Node(name, fork_node, free_port(), tmp_path_factory.mktemp(name), arguments)
+
+    return start
+
+
+@pytest.fixture(scope="module")
+def standalone(start: Start) -> Iterator[Search]:
+    with closing(Search(partial(Standalone, start))) as search:
+        yield search
+
+
+@pytest.fixture(scope="module")
+def nodes(start: Start) -> Iterator[Nodes]:
+    with closing(Standalone(start)) as nodes:
+        nodes.connect()
+        yield nodes
+
+
+def written(*lines: str) -> list[Turn]:
+    return [Turn(PATIENT, [line.encode().split() for line in lines])]
+
+
+@pytest.mark.parametrize(
+    ("kind", "arguments", "commands_by_default", "share"),
+    [
+        pytest.param(Standalone, (), 44_000, 0.55, id="standalone"),
+        pytest.param(Standalone, IO_THREADS, 12_000, 0.2, id="standalone with threads"),
+        pytest.param(Cluster, (), 16_000, 0.2, id="moving slot"),
+        pytest.param(Cluster, IO_THREADS, 4000, 0.05, id="moving slot with threads"),
+    ],
+)
+def test_copies_are_equal_after_random_commands(
+    start: Start,
+    report_count: Callable[[int], None],
+    kind: type[Nodes],
+    arguments: tuple[str, ...],
+    commands_by_default: int,
+    share: float,
+) -> None:
+    make_turns = turns_with_migration if kind is Cluster else turns
+    with closing(Search(partial(kind, start, *arguments))) as search:
+        for seed in seeds(commands_by_default, COMMANDS_PER_SEED, share):
+            sent = make_turns(seed, COMMANDS_PER_SEED)
+            if failure := search.failure(seed, sent):
+                pytest.fail(search.report(seed, sent, failure), pytrace=False)
+            report_count(sum(len(turn.requests) for turn in sent))
+
+
+PENDING = ("XADD s 1 a 1", "XADD s 2 a 2", "XGROUP CREATE s g 0", "XREADGROUP GROUP g alice STREAMS s >")
+LRU = "CONFIG SET maxmemory-policy allkeys-lru"
+MIXED_SCORES = ("CONFIG SET zset-max-listpack-entries 0", "ZADD z 1 c 2 a 3 a2 4 d")
+FOUND = {
+    "a history read counts a delivery": (*PENDING, "XREADGROUP GROUP g alice STREAMS s 0"),
+    "XCLAIM moves the group and drops a deleted entry": (*PENDING, "XDEL s 1", "XCLAIM s g bob 0 1 LASTID 9"),
+    "a group has read more entries than were added": (
+        *PENDING[:2], "XGROUP CREATE s g 1 ENTRIESREAD 9", "XREADGROUP GROUP g alice STREAMS s >",
+    ),
+    "a client claims more entries than were added": (*PENDING, "XGROUP SETID s g 1 ENTRIESREAD 9"),
+    "entries-added is at its maximum": (PENDING[0], f"XSETID s 1 ENTRIESADDED {MAX}", PENDING[1]),
+    "an entry has the highest ID": (f"XADD s {2**64 - 1}-{2**64 - 1} a 1",),
+    "LRU records the use of a key that is set with a past time": (LRU, "MSETEX 1 k a PXAT 1", "INCR k"),
+    "LRU records the use of an expired key that is not read": (
+        LRU, "DEBUG SET-ACTIVE-EXPIRE 0", "SET k a PX 1", "SET first a", "DEBUG SLEEP 0.002",
+        "MSETNX first b k b", "SET k b", "DEBUG SLEEP 0",
+    ),
+    "a range of members is removed whose scores differ": (*MIXED_SCORES, "ZREMRANGEBYLEX z [b +"),
+    "a range of members is stored whose scores differ": (*MIXED_SCORES, "ZRANGESTORE to z [b + BYLEX"),
+    "an empty range of members is stored": (*MIXED_SCORES, "SET to a", "ZRANGESTORE to z - (a BYLEX"),
+    "a key expires at the end of time": ("SET k v", f"PEXPIREAT k {MAX}"),
+}  # fmt: skip
+"""Faults that this comparison has found, each in a few commands."""
+
+
+@pytest.mark.parametrize("case", FOUND)
+def test_copies_are_equal_when(standalone: Search, case: str) -> None:
+    if failure := standalone.failure(None, written(*FOUND[case])):
+        pytest.fail(str(failure), pytrace=False)
+
+
+@pytest.mark.parametrize(
+    ("setup", "change"),
+    [
+        (["SET k v EX 1000"], "EXPIRE k 2000"),
+        (["HSETEX k EX 1000 FIELDS 1 a 1"], "HEXPIRE k 2000 FIELDS 1 a"),
+        (["SADD k a", "MOVE k 9", "SELECT 9"], "SADD k b"),
+        (["ZADD k 1 a"], "ZINCRBY k 1e-15 a"),
+        (PENDING, "XGROUP SETID s g 1"),
+        (PENDING, "XGROUP CREATECONSUMER s g bob"),
+        (PENDING, "XCLAIM s g alice 0 1 TIME 5 JUSTID"),
+        (PENDING, "XSETID s 2 ENTRIESADDED 7"),
+        (["XADD s 9000000000000 a 1"], "XIDMPRECORD s producer id 9000000000000"),
+        (["ARSET k 5000 a"], "ARSET k 5000 b"),
+        (["ARSET k 0 a"], "ARSEEK k 7"),
+        (["VADD k VALUES 2 1 2 a"], "VADD k VALUES 2 2 1 a"),
+        (["VADD k VALUES 2 1 2 a"], "VSETATTR k a {}"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_the_comparison_sees_a_write_that_the_replica_misses(
+    nodes: Nodes, setup: Sequence[str], change: str
+) -> None:
+    unpropagated = [b"EVAL", b"redis.set_repl(redis.REPL_AOF) redis.call(unpack(ARGV))", b"0"]
+    sent = [*written(*setup), Turn(PATIENT, [unpropagated + change.encode().split()])]
+    with pytest.raises(CheckError, match=f"{REPLICA}: it differs"):
+        nodes.run(None, sent)

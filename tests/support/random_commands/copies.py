@@ -1,0 +1,239 @@
+"""Runs turns on a primary, makes every kind of copy of its data, and compares each with the original.
+
+No comparison races with the clock. Before it, all clients are disconnected and the nodes are frozen
+(`Node.freeze`), so even expired keys must be equal. Some copies leave out what has expired; these are
+compared without everything that had expired once the copy was read.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from itertools import groupby, islice
+
+from random_commands.clients import CHECKPOINT, MEMORY, RESYNC, SAME_EVERYWHERE, Clients, Turn
+from random_commands.data_set import NEVER, DataSet, alive_at, differences, read_data_set
+from random_commands.generator import Request
+from random_commands.nodes import Node
+from random_commands.settings import directives
+
+Start = Callable[..., Node]
+"""Starts a node with a name and arguments."""
+Check = tuple[str, Callable[[DataSet], None]]
+"""The name of a copy, and a function that makes the copy and compares it with the original."""
+
+REPLICA = "the replica"
+WITH_AOF = ("--appendonly", "yes", "--client-output-buffer-limit", "pubsub 64kb 0 0")
+_SHOWN_DIFFERENCES = 5
+
+
+class CheckError(Exception):
+    """`check` is the copy that was being made. While clients are at work, that is the replica."""
+
+    def __init__(self, check: str, cause: Exception) -> None:
+        super().__init__(f"{check}: {cause}")
+        self.check = check
+
+
+def compare(original: DataSet, copy: DataSet) -> None:
+    assert original == copy, "\n".join(
+        ["it differs", *islice(differences(original, copy), _SHOWN_DIFFERENCES)]
+    )
+
+
+def _compare_alive(original: DataSet, copy: DataSet) -> None:
+    now_ms = _now_ms()
+    compare(alive_at(original, now_ms), alive_at(copy, now_ms))
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def compare_replayed(node: Node, original: DataSet) -> None:
+    _wait_for_rewrite(node)
+    node.call(b"DEBUG", b"LOADAOF")
+    compare(original, read_data_set(node))
+
+
+def compare_rewritten(node: Node, preamble: bytes, original: DataSet) -> None:
+    """Call it after `compare_replayed`. It also keeps the AOF short for the next run."""
+    node.ask([[b"CONFIG", b"SET", b"aof-use-rdb-preamble", preamble], [b"BGREWRITEAOF"]])
+    compare_replayed(node, original)
+
+
+def _wait_for_rewrite(node: Node) -> None:
+    def is_done() -> bool:
+        fields = node.info(b"persistence")
+        assert fields["aof_last_bgrewrite_status"] == "ok", node.log_end()
+        return fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0"
+
+    node.wait_until(is_done, "the AOF is rewritten")
+
+
+def _is_synced(replica: Node) -> bool:
+    return replica.info(b"replication")["master_link_status"] == "up"
+
+
+class Nodes(ABC):
+    """A primary with a replica, and a third node. They serve one run after the other, until one fails."""
+
+    def __init__(self, primary: Node, replica: Node, other: Node) -> None:
+        self.primary, self.replica, self.other = self.all = primary, replica, other
+        self._clients = Clients(primary, replica)
+
+    @abstractmethod
+    def checks(self) -> Iterator[Check]:
+        """The copies that are compared after the replica, in order."""
+
+    @abstractmethod
+    def resync(self) -> None:
+        """Breaks the replica's link."""
+
+    def connect(self) -> None:
+        for node in self.all:
+            node.connect()
+
+    def close(self) -> None:
+        self._clients.close()
+        for node in self.all:
+            node.stop()
+
+    def run(self, seed: int | None, turns: Sequence[Turn], last_check: str = "") -> None:
+        """`seed` chooses the directives; None: the defaults. Raises CheckError."""
+        with self._checking(REPLICA):
+            self.reset(seed)
+            for actor, group in groupby(turns, lambda turn: turn.actor):
+                self.take_turn(actor, [request for turn in group for request in turn.requests])
+            self._freeze()
+            original = read_data_set(self.primary)
+        for name, check in [(REPLICA, self.compare_replica), *self.checks()]:
+            with self._checking(name):
+                check(original)
+            if name == last_check:
+                break
+
+    @contextmanager
+    def _checking(self, name: str) -> Iterator[None]:
+        try:
+            yield
+            for node in self.all:
+                node.check_health()
+        except (AssertionError, OSError) as cause:
+            raise CheckError(name, cause) from cause
+
+    def reset(self, seed: int | None) -> None:
+        """With an odd seed, each node has its own thresholds."""
+        same = [setting for setting in directives(seed) if setting[0] in SAME_EVERYWHERE]
+        for number, node in enumerate(self.all):
+            node.configure([*directives(seed and seed + number * (seed % 2)), *same])
+        self.primary.ask([[b"FLUSHALL"], [b"DEBUG", b"SET-ACTIVE-EXPIRE", b"1"]])
+        self.primary.configure([(b"notify-keyspace-events", b""), (b"maxmemory-policy", b"noeviction")])
+        self._thaw()
+
+    def take_turn(self, actor: str, requests: list[Request]) -> None:
+        if actor == CHECKPOINT:
+            self._freeze()
+            self.compare_replica(read_data_set(self.primary))
+            self._thaw()
+        elif actor == MEMORY:
+            policy, free_bytes = requests[-1]
+            limit = int(self.primary.info(b"memory")["used_memory"]) + int(free_bytes)
+            self.primary.configure([(b"maxmemory-policy", policy), (b"maxmemory", b"%d" % limit)])
+        elif actor == RESYNC:
+            self.resync()
+        else:
+            self._clients.send(actor, requests)
+
+    def _freeze(self) -> None:
+        self._clients.dismiss()
+        self.primary.configure([(b"maxmemory", b"0")])
+        self.primary.freeze()
+        self.wait_for_replica()
+        self.replica.freeze()
+        self.other.freeze()
+
+    def _thaw(self) -> None:
+        for node in self.all:
+            node.thaw()
+
+    def wait_for_replica(self) -> None:
+        self.replica.wait_until(
+            lambda: _is_synced(self.replica) and self.primary.call(b"WAIT", b"1", b"1000"), "it has caught up"
+        )
+
+    def compare_replica(self, original: DataSet) -> None:
+        compare(original, read_data_set(self.replica))
+
+
+class Standalone(Nodes):
+    """The third node receives the copies that are not made in place."""
+
+    def __init__(self, start: Start, *arguments: str) -> None:
+        primary, replica = (start(name, *WITH_AOF, *arguments) for name in ("primary", "replica"))
+        super().__init__(primary, replica, start("other", *arguments))
+
+    def connect(self) -> None:
+        super().connect()
+        self.resync()
+        self.wait_for_replica()
+
+    def resync(self) -> None:
+        self.replica.ask([[b"REPLICAOF", b"NO", b"ONE"], [b"REPLICAOF", *self.primary.address]])
+
+    def checks(self) -> Iterator[Check]:
+        yield "a new replica", self._compare_synced
+        yield "DUMP and RESTORE", self._compare_restored
+        yield "the replayed AOF", self._save_and_compare_replayed
+        yield "the replica's replayed AOF", partial(compare_replayed, self.replica)
+        yield "the AOF rewritten as commands", partial(compare_rewritten, self.primary, b"no")
+        yield "the replica's AOF rewritten as an RDB", partial(compare_rewritten, self.replica, b"yes")
+        yield "the reloaded RDB", self._compare_reloaded
+        yield "MIGRATE", self._compare_migrated
+
+    def _compare_synced(self, original: DataSet) -> None:
+        other = self.other
+        other.call(b"REPLICAOF", *self.primary.address)
+        other.wait_until(lambda: _is_synced(other), "it has synced")
+        other.call(b"REPLICAOF", b"NO", b"ONE")
+        compare(original, read_data_set(other))
+
+    def _compare_restored(self, original: DataSet) -> None:
+        dumps = self.primary.ask(
+            request for index, name in original for request in ([b"SELECT", b"%d" % index], [b"DUMP", name])
+        )
+        requests = [[b"FLUSHALL"]]
+        for ((index, name), key), payload in zip(original.items(), dumps[1::2], strict=True):
+            requests.append([b"SELECT", b"%d" % index])
+            requests.append([b"RESTORE", name, b"%d" % max(key.expires_ms, 0), payload, b"ABSTTL"])
+        self.other.ask(requests)
+        _compare_alive(original, read_data_set(self.other))
+
+    def _save_and_compare_replayed(self, original: DataSet) -> None:
+        """The RDB is loaded later, because that drops expired keys, but it is written from the original."""
+        _wait_for_rewrite(self.primary)
+        self.primary.call(b"SAVE")
+        compare_replayed(self.primary, original)
+
+    def _compare_reloaded(self, original: DataSet) -> None:
+        self.primary.call(b"DEBUG", b"RELOAD", b"NOSAVE")
+        _compare_alive(original, read_data_set(self.primary))
+
+    def _compare_migrated(self, original: DataSet) -> None:
+        """MIGRATE sends times to live, so an expiry time may shift by as long as the transfer took."""
+        start_ms = _now_ms()
+        self.other.call(b"FLUSHALL")
+        for index, places in groupby(original, lambda place: b"%d" % place[0]):
+            migrate = [b"MIGRATE", *self.other.address, b"", index, b"60000", b"KEYS"]
+            self.primary.ask([[b"SELECT", index], migrate + [name for _, name in places]])
+        copy = read_data_set(self.other)
+        took_ms = _now_ms() - start_ms + 1
+        for place in copy.keys() & original.keys():
+            times_ms = original[place].expires_ms, copy[place].expires_ms
+            if NEVER not in times_ms and max(times_ms) - min(times_ms) <= took_ms:
+                copy[place] = copy[place]._replace(expires_ms=times_ms[0])
+        _compare_alive(original, copy)
+        _compare_alive({}, read_data_set(self.primary))

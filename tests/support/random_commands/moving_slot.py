@@ -1,0 +1,126 @@
+"""A slot moves atomically from the primary to another node while clients write to it, and then back.
+
+The migration is held before its hand-over until the source is frozen and read. So the comparison covers the
+snapshot and all changes that followed it. On the way back, the primary's replica imports the slot too.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from functools import partial
+from itertools import combinations
+
+from gossip.slots import key_slot
+from random_commands.clients import Turn, turns
+from random_commands.copies import WITH_AOF, Check, Nodes, Start, compare, compare_replayed, compare_rewritten
+from random_commands.data_set import DataSet, read_data_set
+from random_commands.generator import Request
+from random_commands.nodes import Node
+
+MIGRATION = "migration"
+"""The turn in which the slot starts to move."""
+TAG = b"{moving}"
+
+_IN_CLUSTER = ("--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-node-timeout", "3600000")
+_SLOT = key_slot(TAG)
+_ENDS = (b"success", b"failed", b"cancelled")
+_FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB", b"SWAPDB"))
+
+
+def turns_with_migration(seed: int, request_count: int) -> list[Turn]:
+    """The slot starts to move at a random point. No flush follows, since that would end the migration."""
+    every = turns(seed, request_count, prefix=TAG)
+    start = random.Random(seed).randrange(len(every))
+    rest = [turn for turn in every[start:] if not any(map(_FLUSHES.intersection, turn.requests))]
+    return [*every[:start], Turn(MIGRATION, []), *rest]
+
+
+class Cluster(Nodes):
+    """The seed chooses the protocol: Redis's, in which the target pulls the slot, or Valkey's."""
+
+    def __init__(self, start: Start, *arguments: str) -> None:
+        arguments = (*WITH_AOF, *_IN_CLUSTER, *arguments)
+        super().__init__(*(start(name, *arguments) for name in ("primary", "replica", "other")))
+        self._is_pulled = self._is_moving = False
+        self._owner = self.primary
+
+    def connect(self) -> None:
+        super().connect()
+        self.primary.call(b"CLUSTER", b"ADDSLOTSRANGE", b"1", b"16383")
+        self.other.call(b"CLUSTER", b"ADDSLOTS", b"0")
+        for node, met in combinations(self.all, 2):
+            node.call(b"CLUSTER", b"MEET", *met.address)
+        for node in self.all:
+            node.wait_until(partial(_knows_all, node), "it knows the cluster")
+        self.replica.ask([[b"CLUSTER", b"REPLICATE", self.primary.call(b"CLUSTER", b"MYID")], [b"READONLY"]])
+        self.wait_for_replica()
+
+    def reset(self, seed: int | None) -> None:
+        if self._is_moving:  # the last run has stopped before some of its checks
+            self._hand_over(self.primary, self.other)
+        if self._owner is self.other:
+            self._hand_over(self.other, self.primary)
+        super().reset(seed)
+        self._is_pulled = (seed or 0) % 4 > 1
+
+    def take_turn(self, actor: str, requests: list[Request]) -> None:
+        if actor == MIGRATION:
+            self._start_moving(self.primary, self.other)
+        else:
+            super().take_turn(actor, requests)
+
+    def resync(self) -> None:
+        self.replica.call(b"CLIENT", b"KILL", b"TYPE", b"master")
+
+    def checks(self) -> Iterator[Check]:
+        yield "the moved slot", partial(self._compare_moved, self.primary, self.other)
+        yield "the target's replayed AOF", partial(compare_replayed, self.other)
+        yield "the target's rewritten AOF", partial(compare_rewritten, self.other, b"yes")
+        yield "the slot that moved back", partial(self._compare_moved, self.other, self.primary)
+        yield "the target's replica", self.compare_replica
+
+    def _compare_moved(self, source: Node, target: Node, original: DataSet) -> None:
+        self._hand_over(source, target)
+        compare(original, read_data_set(target))
+        compare({}, read_data_set(source))
+
+    def _start_moving(self, source: Node, target: Node) -> None:
+        source.call(b"DEBUG", b"SLOTMIGRATION", b"PREVENT-PAUSE", b"1")
+        before, slots = _last_migration(source).get(b"name"), [b"%d" % _SLOT] * 2
+        if self._is_pulled:
+            target.call(b"CLUSTER", b"MIGRATION", b"IMPORT", *slots)
+        else:
+            source.call(
+                b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE", *slots, b"NODE", target.call(b"CLUSTER", b"MYID")
+            )
+        source.wait_until(lambda: _last_migration(source).get(b"name") != before, "it exports the slot")
+        self._is_moving = True
+
+    def _hand_over(self, source: Node, target: Node) -> None:
+        if not self._is_moving:
+            self._start_moving(source, target)
+        source.call(b"DEBUG", b"SLOTMIGRATION", b"PREVENT-PAUSE", b"0")
+        source.wait_until(lambda: _last_migration(source)[b"state"] in _ENDS, "the migration has ended")
+        job = _last_migration(source)
+        assert job[b"state"] == b"success", f"{job[b'message']!r}\n{target.log_end()}"
+        self._is_moving, self._owner = False, target
+        for node in self.all:
+            node.wait_until(partial(_knows_owner, node, target), "it knows the slot's new owner")
+        self.wait_for_replica()
+
+
+def _knows_all(node: Node) -> bool:
+    lines = node.call(b"CLUSTER", b"NODES").splitlines()
+    is_ok = b"cluster_state:ok" in node.call(b"CLUSTER", b"INFO")
+    return is_ok and len(lines) == 3 and not any(b"handshake" in line for line in lines)
+
+
+def _knows_owner(node: Node, owner: Node) -> bool:
+    ranges = node.call(b"CLUSTER", b"SLOTS")
+    return any(first <= _SLOT <= last and primary[1] == owner.port for first, last, primary, *_ in ranges)
+
+
+def _last_migration(node: Node) -> dict[bytes, bytes]:
+    pairs = next(iter(node.call(b"CLUSTER", b"GETSLOTMIGRATIONS")), [])
+    return dict(zip(pairs[::2], pairs[1::2], strict=True))
