@@ -4,8 +4,8 @@
 Every range is converted to a span of ranks, whether it is returned, stored, counted or removed. Score bounds
 are parsed like C's strtod, which is more lenient than the parser for other numbers.
 
-A write with a lexicographical range is propagated with ranks. If the scores differ, what such a range selects
-depends on the encoding, and a replica's may be another.
+If the scores differ, what a lexicographical range selects depends on the encoding, and a replica's may be
+another. A write with such a range is then propagated with ranks.
 
 Source: the pages of these commands; t_zset.c of Redis 7.2 for what counts as a bound.
 """
@@ -25,7 +25,7 @@ from node.engine.zsets.common cimport (
 )
 from node.engine.zsets.value cimport (
     Cursor, LexRange, Member, ScoreRange, Span, BigZset, lex_span, new_zset, next_member, open_cursor, order_all, rank_span,
-    remove_span, score_span, zset_length,
+    random_member, remove_span, score_span, zset_length,
 )
 
 from node.registry.keyspec import key as key_at
@@ -195,6 +195,16 @@ cdef int zrevrangebylex(Request request) noexcept nogil:
     return _reply_range(request, BY_LEX, True)
 
 
+cdef bint _is_ambiguous(const char* record, const Range* wanted) noexcept nogil:
+    """Whether the range is lexicographical although the scores differ."""
+    cdef Member first, last
+    if wanted.by != BY_LEX:
+        return False
+    random_member(record, &first, 0)
+    random_member(record, &last, zset_length(record) - 1)
+    return first.score != last.score
+
+
 cdef void _retell_by_rank(Request request, const char* name, int keys, Span span) noexcept nogil:
     """Propagates the command `name` with the request's first `keys` arguments and the span's ranks."""
     cdef char[20] digits
@@ -216,6 +226,7 @@ cdef int zrangestore(Request request) noexcept nogil:
     cdef Member member
     cdef Span span
     cdef BigZset* stored
+    cdef bint is_ambiguous = False
     cdef int found
     wanted.by, wanted.reverse = ANY, False
     if not _read_range(request, 3, &wanted, True):
@@ -224,7 +235,7 @@ cdef int zrangestore(Request request) noexcept nogil:
     if found == REFUSED:
         return 0
     if found:
-        span = _span(key.record, &wanted)
+        span, is_ambiguous = _span(key.record, &wanted), _is_ambiguous(key.record, &wanted)
         if not request.has_memory(big_bytes(key.record) // zset_length(key.record) * (span.stop - span.start)):
             return 0
     stored = new_zset()
@@ -237,7 +248,7 @@ cdef int zrangestore(Request request) noexcept nogil:
             )
         order_all(stored)
     store_zset(request, 1, stored, b"zrangestore")
-    if found and wanted.by == BY_LEX and request.change_count:
+    if is_ambiguous and request.change_count:
         _retell_by_rank(request, b"ZRANGESTORE", 2, span)
     return 0
 
@@ -292,12 +303,12 @@ cdef int _remove(Request request, int by, const char* event) noexcept nogil:
     span.start = span.stop = 0
     if found:
         span = _span(key.record, &wanted)
-        remove_span(&key, span)
         if span.start != span.stop:
+            if _is_ambiguous(key.record, &wanted):
+                _retell_by_rank(request, b"ZREMRANGEBYRANK", 1, span)
+            remove_span(&key, span)
             request.changed(&key, c"z", event)
             drop_if_empty(request, &key)
-            if by == BY_LEX:
-                _retell_by_rank(request, b"ZREMRANGEBYRANK", 1, span)
     return request.reply_integer(span.stop - span.start)
 
 
