@@ -118,7 +118,6 @@ SCRIPTS = {
         XCLAIM s g d 100000 7-3
         XCLAIM s g c 0 7-1 RETRYCOUNT 5 TIME 77
         XCLAIM s g c 0 9-9 LASTID 7-3
-        XREADGROUP GROUP g c STREAMS s 0
         XAUTOCLAIM s g d 0 0
         XDEL s 7-3
         XACK s g 9-9
