@@ -218,9 +218,14 @@ class Moving:
 
     def _is_peculiar(self, db: Database, key: bytes) -> bool:
         """Whether the key is a stream, or a hash with field deadlines."""
-        return key in db.field_deadlines.at or isinstance(
-            db.peek(key, key_slot(key), self._clock.now_ms), Stream
-        )
+        return key in db.field_deadlines.at or isinstance(self._peek(db, key), Stream)
+
+    def _peek(self, db: Database, key: bytes) -> Value | None:
+        """No command is running, so an expiry that this finds must be propagated here."""
+        value = db.peek(key, key_slot(key), self._clock.update())
+        if self._changes.log:
+            self._apply_removed()
+        return value
 
     def _refuse(self, job: _Job, reply: Reply) -> bool:
         """Whether a reply is an error; the first one is kept for the client."""
@@ -251,11 +256,10 @@ class Moving:
     async def _request(self, job: _Job, key: bytes, replace: bool) -> list[bytes]:
         """The RESTORE request for a key, in pieces; empty if the key has expired or was deleted."""
         db = job.db
-        slot = key_slot(key)
         payload: list[bytes] | None = None
         while payload is None:
             self.flight.changed.discard((db.index, key))
-            value = db.peek(key, slot, self._clock.update())
+            value = self._peek(db, key)
             if value is None:
                 return []
             payload = await self._payload(job, key, value)

@@ -357,3 +357,15 @@ def test_inside_a_transaction_it_is_refused(client: Any) -> None:
     client.call(*MOVE, "k", 0, 1000)
     [reply] = client.call("EXEC")
     assert "MIGRATE cannot wait" in str(reply)
+
+
+async def test_a_key_that_expires_before_it_is_sent_is_deleted_on_replicas_at_once(
+    moving_node: Node, client: Any, target: Any, told: list[list[bytes]]
+) -> None:
+    """A later deletion would follow the next write to the key, and undo it."""
+    client.call("SET", "k", "value", "PX", 5000)
+    assert client.raw(*MOVE, "k", 0, 1000) is None
+    moving_node.clock.now_ms += 5000
+    await target.accept_selected()
+    assert await _settled(client) == b"+OK\r\n"
+    assert told[-1] == [b"UNLINK", b"k"]
