@@ -79,6 +79,10 @@ def test_copies_are_equal_after_random_commands(
 PENDING = ("XADD s 1 a 1", "XADD s 2 a 2", "XGROUP CREATE s g 0", "XREADGROUP GROUP g alice STREAMS s >")
 LRU = "CONFIG SET maxmemory-policy allkeys-lru"
 MIXED_SCORES = ("CONFIG SET zset-max-listpack-entries 0", "ZADD z 1 c 2 a 3 a2 4 d")
+EXPIRED_ELSEWHERE = (
+    "DEBUG SET-ACTIVE-EXPIRE 0", "SET k here", "SELECT 1", "SET k there PX 1", "SELECT 0", "DEBUG SLEEP 0.002",
+)  # fmt: skip
+CALL = "return(redis.call(unpack(ARGV)))"
 FOUND = {
     "a history read counts a delivery": (*PENDING, "XREADGROUP GROUP g alice STREAMS s 0"),
     "XCLAIM moves the group and drops a deleted entry": (*PENDING, "XDEL s 1", "XCLAIM s g bob 0 1 LASTID 9"),
@@ -96,6 +100,10 @@ FOUND = {
     "a range of members is removed whose scores differ": (*MIXED_SCORES, "ZREMRANGEBYLEX z [b +"),
     "a range of members is stored whose scores differ": (*MIXED_SCORES, "ZRANGESTORE to z [b + BYLEX"),
     "an empty range of members is stored": (*MIXED_SCORES, "SET to a", "ZRANGESTORE to z - (a BYLEX"),
+    "a transaction moves a key to where one has expired": (*EXPIRED_ELSEWHERE, "MULTI", "MOVE k 1", "EXEC"),
+    "a script copies a key to where one has expired": (
+        *EXPIRED_ELSEWHERE, f"EVAL {CALL} 0 PING", f"EVAL {CALL} 0 COPY k k DB 1",
+    ),
     "a key expires at the end of time": ("SET k v", f"PEXPIREAT k {MAX}"),
 }  # fmt: skip
 """Faults that this comparison has found, each in a few commands."""

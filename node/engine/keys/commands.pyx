@@ -152,6 +152,14 @@ cdef bint _database(Request request, int word, const char* refusal, int* index) 
     return True
 
 
+cdef bint _is_for_python(Request request, int index) noexcept nogil:
+    """The data plane propagates all of a transaction or script in one database. That would be the wrong one
+    for a key that is found expired in database `index`.
+    """
+    request.waits = request.in_unit and not request.can_wait and index != request.db.index
+    return request.waits
+
+
 cdef int move(Request request) noexcept nogil:
     cdef Key source, target
     cdef int to, index = request.db.index
@@ -162,6 +170,8 @@ cdef int move(Request request) noexcept nogil:
         return 0
     if to == index:
         return request.refuse(SAME_OBJECT)
+    if _is_for_python(request, to):
+        return 0
     if not request.find(&source, 1):
         return request.reply_integer(0)
     request.select(to)
@@ -195,6 +205,8 @@ cdef int copy(Request request) noexcept nogil:
         word += 1
     if to == index and request.sizes[1] == request.sizes[2] and not memcmp(request.words[1], request.words[2], request.sizes[1]):
         return request.refuse(SAME_OBJECT)
+    if _is_for_python(request, to):
+        return 0
     if not request.read(&source, 1):
         return request.reply_integer(0)
     if not request.has_memory(big_bytes(source.record)):

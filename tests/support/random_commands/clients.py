@@ -52,7 +52,19 @@ _UPKEEP = (
     [b"BGREWRITEAOF"],
     [b"CLIENT", b"KILL", b"TYPE", b"pubsub"],
 )
-_MANY_EXPIRING = b"for n = 1, 200 do redis.call('SET', KEYS[1] .. n, n, 'PX', n % 20 + 1) end"
+_FILLING = b"for n = 1, ARGV[1] do local name = string.rep('n', n %% 40) .. n; redis.pcall(%b) end"
+_FILLS = (
+    (b"string:0", 200, b"'SET', KEYS[1] .. n, n, 'PX', n % 20 + 1"),
+    (b"string:0", 1, b"'SETRANGE', KEYS[1], 300000, name"),
+    (b"hash:0", 1500, b"'HSETEX', KEYS[1], 'PX', 2, 'FIELDS', 1, n, name"),
+    (b"hash:0", 3000, b"'HSETEX', KEYS[1], 'EX', 10000 + n, 'FIELDS', 1, n, name"),
+    (b"list:0", 3000, b"'RPUSH', KEYS[1], name"),
+    (b"set:0", 3000, b"'SADD', KEYS[1], name"),
+    (b"sorted-set:0", 3000, b"'ZADD', KEYS[1], n / 7, name"),
+    (b"stream:0", 3000, b"'XADD', KEYS[1], '*', n % 2, name"),
+    (b"array:0", 3000, b"'ARSET', KEYS[1], n * 3, name"),
+)
+"""A key, and how often a script runs a command on it: for more data than a node handles in one step."""
 _SMALL_BUFFER_BYTES = 4096
 _ROUND_REQUESTS = (100, 300, 1000)
 
@@ -102,7 +114,8 @@ def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], pref
     if rng.random() < 0.1:
         yield Turn(rng.choice((f"{LISTENER} 2", f"{SLOW} 3")), [[b"MONITOR"]])
     if rng.random() < 0.1:
-        yield Turn(WRITER, [[b"EVAL", _MANY_EXPIRING, b"1", prefix + b"brief"]])
+        key, times, command = rng.choice(_FILLS)
+        yield Turn(WRITER, [[b"EVAL", _FILLING % command, b"1", prefix + key, b"%d" % times]])
     while True:
         actor = rng.choice(actors)
         for _ in range(rng.choice((1, 3) if actor in (LEAVER, PATIENT) else (1, 10, 40, 100))):
