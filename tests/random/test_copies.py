@@ -77,12 +77,14 @@ def test_copies_are_equal_after_random_commands(
 
 
 PENDING = ("XADD s 1 a 1", "XADD s 2 a 2", "XGROUP CREATE s g 0", "XREADGROUP GROUP g alice STREAMS s >")
+LATER = "DEBUG SLEEP 0.002"
 LRU = "CONFIG SET maxmemory-policy allkeys-lru"
 MIXED_SCORES = ("CONFIG SET zset-max-listpack-entries 0", "ZADD z 1 c 2 a 3 a2 4 d")
 EXPIRED_ELSEWHERE = (
-    "DEBUG SET-ACTIVE-EXPIRE 0", "SET k here", "SELECT 1", "SET k there PX 1", "SELECT 0", "DEBUG SLEEP 0.002",
+    "DEBUG SET-ACTIVE-EXPIRE 0", "SET k here", "SELECT 1", "SET k there PX 1", "SELECT 0", LATER,
 )  # fmt: skip
 CALL = "return(redis.call(unpack(ARGV)))"
+LOWERED = (*PENDING[:2], "XDEL s 2", "XSETID s 2 MAXDELETEDID 0-1", "XSETID s 1")
 FOUND = {
     "a history read counts a delivery": (*PENDING, "XREADGROUP GROUP g alice STREAMS s 0"),
     "XCLAIM moves the group and drops a deleted entry": (*PENDING, "XDEL s 1", "XCLAIM s g bob 0 1 LASTID 9"),
@@ -91,16 +93,23 @@ FOUND = {
     ),
     "a client claims more entries than were added": (*PENDING, "XGROUP SETID s g 1 ENTRIESREAD 9"),
     "entries-added is at its maximum": (PENDING[0], f"XSETID s 1 ENTRIESADDED {MAX}", PENDING[1]),
+    "the last ID is lowered below a deleted entry": LOWERED,
+    "an entry is added below a deleted one": (*LOWERED, "XADD s 1-5 a 3"),
+    "an entry gets the ID of a deleted one": (*LOWERED, "XADD s 2 a 3"),
+    "vectors are zero, infinite or huge": tuple(
+        f"VADD {form} VALUES 2 {size} {size} {size} {form}"
+        for form in ("Q8", "NOQUANT", "BIN") for size in ("0", "inf", "1e300", "3e38", "1e-45", "1")
+    ),
     "an entry has the highest ID": (f"XADD s {2**64 - 1}-{2**64 - 1} a 1",),
     "LRU records the use of a key that is set with a past time": (LRU, "MSETEX 1 k a PXAT 1", "INCR k"),
     "LRU records the use of an expired key that is not read": (
-        LRU, "DEBUG SET-ACTIVE-EXPIRE 0", "SET k a PX 1", "SET first a", "DEBUG SLEEP 0.002",
+        LRU, "DEBUG SET-ACTIVE-EXPIRE 0", "SET k a PX 1", "SET first a", LATER,
         "MSETNX first b k b", "SET k b", "DEBUG SLEEP 0",
     ),
     "a range of members is removed whose scores differ": (*MIXED_SCORES, "ZREMRANGEBYLEX z [b +"),
     "a range of members is stored whose scores differ": (*MIXED_SCORES, "ZRANGESTORE to z [b + BYLEX"),
     "an empty range of members is stored": (*MIXED_SCORES, "SET to a", "ZRANGESTORE to z - (a BYLEX"),
-    "a transaction moves a key to where one has expired": (*EXPIRED_ELSEWHERE, "MULTI", "MOVE k 1", "EXEC"),
+    "EXEC moves a key to where one has expired": (*EXPIRED_ELSEWHERE, "MULTI", "MOVE k 1", "EXEC"),
     "a script copies a key to where one has expired": (
         *EXPIRED_ELSEWHERE, f"EVAL {CALL} 0 PING", f"EVAL {CALL} 0 COPY k k DB 1",
     ),

@@ -37,7 +37,7 @@ from node.engine.streams.groups cimport (
 from node.engine.streams.ids cimport StreamId, make_id, ms_of, seq_of
 from node.engine.streams.order cimport Order, Place, add_to, entry_at, look_up, move_on, seek, take_from, to_first
 from node.engine.streams.producers cimport add_sent, new_producers
-from node.engine.streams.value cimport REMOVED, SAME_FIELDS, Node, Stream, find_first, new_stream, set_counts
+from node.engine.streams.value cimport REMOVED, SAME_FIELDS, Node, Stream, find_first, last_entry_id, new_stream, set_counts
 from node.engine.records cimport VALUE
 from node.engine.values cimport Loaded, Type, Value, register_code, release
 
@@ -416,7 +416,7 @@ cdef bint _read_counts(Reader* reader) noexcept nogil:
         return refuse(&reader.input, b"a stream with a non-zero length but no entries")
     if not _read_id(&reader.input, &id):
         return False
-    stream.last_id = max(id, stream.last_id)
+    stream.last_id = max(id, last_entry_id(stream))
     find_first(stream)
     stream.entries_added = stream.length
     if reader.version > 1 and not (

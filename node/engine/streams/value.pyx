@@ -290,6 +290,27 @@ cdef bint _has_fields(const Node* node, const char** words, int count, const siz
     return True
 
 
+cdef int64_t _cut_from(const Stream* stream, Node* node, StreamId id, int64_t removed) noexcept nogil:
+    """Cuts the removed entries from `id` on off the last node; returns how many removed ones are left.
+
+    A node must be sorted, but XSETID can lower the last ID to below such entries.
+    """
+    cdef Cursor cursor
+    cdef Entry entry
+    cdef int64_t left = removed
+    _to_node(&cursor, stream, LAST_ID)
+    cursor.at = _end_of(node)
+    while _step_back(&cursor, &entry) and entry.id >= id:
+        node.size = <uint32_t> (entry.start - node.pack) + 1
+        left -= 1
+    if left != removed:
+        node.pack[node.size - 1] = <char> LISTPACK_END
+        put_bytes(node.pack, node.size, 4)
+        put_bytes(node.pack + 4, ELEMENTS_UNKNOWN, 2)
+        set_counts(node, node.live, left)
+    return left
+
+
 # Changes
 
 
@@ -301,6 +322,8 @@ cdef void append_entry(
     cdef int flags = SAME_FIELDS, step = 2, word = 1, elements
     cdef char* at
     cdef int64_t removed = removed_in(node) if node != NULL else 0
+    if removed:
+        removed = _cut_from(stream, node, id, removed)
     if node != NULL and (
         node.size + text_bytes >= <size_t> limits.stream_bytes or node.live + removed >= limits.stream_entries
     ):

@@ -8,6 +8,7 @@ compared without everything that had expired once the copy was read.
 from __future__ import annotations
 
 import time
+import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -33,7 +34,7 @@ _SHOWN_DIFFERENCES = 5
 class CheckError(Exception):
     """`check` is the copy that was being made. While clients are at work, that is the replica."""
 
-    def __init__(self, check: str, cause: Exception) -> None:
+    def __init__(self, check: str, cause: str) -> None:
         super().__init__(f"{check}: {cause}")
         self.check = check
 
@@ -68,7 +69,7 @@ def compare_rewritten(node: Node, preamble: bytes, original: DataSet) -> None:
 def _wait_for_rewrite(node: Node) -> None:
     def is_done() -> bool:
         fields = node.info(b"persistence")
-        assert fields["aof_last_bgrewrite_status"] == "ok", node.log_end()
+        assert fields["aof_last_bgrewrite_status"] == "ok", "the rewrite has failed"
         return fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0"
 
     node.wait_until(is_done, "the AOF is rewritten")
@@ -122,8 +123,11 @@ class Nodes(ABC):
             yield
             for node in self.all:
                 node.check_health()
-        except (AssertionError, OSError) as cause:
-            raise CheckError(name, cause) from cause
+        except AssertionError as cause:
+            raise CheckError(name, str(cause)) from cause
+        except OSError as cause:
+            ends = [f"{node.name} has ended:\n{node.log_end()}" for node in self.all if node.process.poll()]
+            raise CheckError(name, "\n".join([traceback.format_exc(), *ends])) from cause
 
     def reset(self, seed: int | None) -> None:
         """With an odd seed, each node has its own thresholds."""

@@ -83,10 +83,13 @@ class Node:
         """Fails at once if the node ends."""
 
         def holds() -> object:
-            assert self.process.poll() is None, f"{self.name} has ended:\n{self.log_end()}"
+            assert self.process.poll() is None, f"{self.name} has ended"
             return condition()
 
-        wait_until(holds, f"{self.name}: {what}")
+        try:
+            wait_until(holds, f"{self.name}: {what}")
+        except AssertionError as failed:
+            raise AssertionError(f"{failed}\n{self.log_end()}") from failed
 
     def freeze(self) -> None:
         """Until `thaw`, nothing expires or is evicted, and the control connection sees expired keys too."""
