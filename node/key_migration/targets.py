@@ -90,8 +90,9 @@ class Target:
             raise ReadFailed(timed_out=True) from None
         except (ConnectionLost, hiredis.ProtocolError):
             raise ReadFailed(timed_out=False) from None
-        assert reply is None or isinstance(reply, bytes | int | list | ReplyError), f"not RESP2: {reply!r}"
-        return reply
+        if reply is None or isinstance(reply, bytes | int | list | ReplyError):
+            return reply
+        raise ReadFailed(timed_out=False)  # RESP3, which we did not ask for
 
     async def field_expiry(self, timeout_s: float) -> FieldExpiry:
         """The format that the server reads. Asks only once; no reply may be outstanding.

@@ -172,7 +172,9 @@ class Client:
                 self._reader.feed(await self._stream.read_some())
         except hiredis.ProtocolError as error:
             raise ConnectionLost(self.peer, f"does not speak RESP ({error})") from error
-        return _checked(reply)
+        if reply is None or isinstance(reply, bytes | int | list | ReplyError):
+            return reply
+        raise ConnectionLost(self.peer, "does not speak RESP2")
 
     async def __aenter__(self) -> Self:
         return self
@@ -181,8 +183,3 @@ class Client:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.aclose()
-
-
-def _checked(reply: object) -> Reply:
-    assert reply is None or isinstance(reply, bytes | int | list | ReplyError), f"not RESP2: {reply!r}"
-    return reply

@@ -125,9 +125,10 @@ async def test_who_is_turned_away_hears_why() -> None:
         await client.pipeline([["CLUSTER", "NODES"], ["INFO"]])
 
 
-async def test_what_is_not_resp_is_connection_lost() -> None:
+@pytest.mark.parametrize("reply", [b"HTTP/1.1 400 Bad Request\r\n", b",1.5\r\n"])
+async def test_what_is_not_resp2_is_connection_lost(reply: bytes) -> None:
     client, peer, _ = scripted()
-    await peer.send_all(b"HTTP/1.1 400 Bad Request\r\n")
+    await peer.send_all(reply)
     with pytest.raises(ConnectionLost, match="does not speak RESP"):
         await client.call("PING")
     assert client.closed

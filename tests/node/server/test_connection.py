@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import socket
 
@@ -132,3 +133,16 @@ def test_a_paced_reply_leaves_one_chunk_a_turn(node, pair):
         connection.writable()
         assert pair[1].recv(1 << 20) == chunk
     assert connection.waits_for() == "r"
+
+
+@pytest.mark.parametrize("step", ["recv", "send"])
+def test_any_error_of_the_socket_closes_the_connection(node, pair, step):
+    def unreachable(*_arguments):
+        raise OSError(errno.EHOSTUNREACH, "No route to host")
+
+    with type("Broken", (socket.socket,), {step: unreachable})(fileno=pair[0].detach()) as broken:
+        connection = node.server.connect(broken, "127.0.0.1:1", "127.0.0.1:2")
+        pair[1].send(b"PING\r\n")
+        connection.readable()
+        connection.flush()
+        assert not node.clients.sessions
