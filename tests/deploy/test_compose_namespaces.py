@@ -26,6 +26,7 @@ from typing import Any
 import pytest
 
 import programs
+from internal_errors import reporting
 from waiting import wait_until
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -71,7 +72,7 @@ class Site(ABC):
         """Names of containers are known there, as an engine's name service has them."""
         named = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts; exec "$@"', str(self.hosts)]
         prefix = [*self.at(place), *named] if self.at(place) else []
-        environment = {**self.environment, **options.pop("env", {})}
+        environment = {**self.environment, **reporting(), **options.pop("env", {})}
         process = subprocess.Popen([*prefix, *words], text=True, env=environment, **options)
         self.processes.append(process)
         return process

@@ -22,6 +22,7 @@ import kubernetes_validate
 import pytest
 import yaml
 
+from internal_errors import reporting
 from node.config.file import load, parse_arguments
 from node.config.table import PORT
 
@@ -121,7 +122,7 @@ def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
     ]
     done = subprocess.run(
         [*private_network, "sh", "-ec", "\n".join(script)],
-        cwd=tmp_path, env={"PATH": path, "HOSTNAME": "shoal-0", **variables},
+        cwd=tmp_path, env={"PATH": path, "HOSTNAME": "shoal-0", **reporting(), **variables},
         capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False,
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
@@ -187,7 +188,7 @@ class Pods:
         variables = {"PATH": bin_, **self.links, **environment(self.node, name, self.addresses[name])}
         variables["SHOAL_RESTART_DELAY"] = "0"  # nobody is killed here
         prefix = ["ip", "netns", "exec", self.prefix + name]
-        return subprocess.Popen([*prefix, *named, *words], text=True, env=variables, **options)
+        return subprocess.Popen([*prefix, *named, *words], text=True, env=variables | reporting(), **options)
 
     def run(self, name: str, *words: str) -> str:
         process = self.popen(name, list(words), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)

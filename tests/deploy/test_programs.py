@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from internal_errors import reporting
 from waiting import wait_until
 
 BIN = Path(__file__).parents[2] / "deploy" / "bin"
@@ -42,7 +43,7 @@ def start(tmp_path: Path, *words: str, **environment: str) -> subprocess.Popen[s
     return subprocess.Popen(
         [str(BIN / words[0]), *words[1:]],
         cwd=tmp_path, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        env={"PATH": path, **environment},
+        env={"PATH": path, **reporting(), **environment},
     )  # fmt: skip
 
 
