@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from programs import program
+from preloaded import preloaded
 from waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -24,19 +24,40 @@ ERRORS = ["ENOBUFS", "ENOMEM", "EPROTO", "EPERM", "EHOSTUNREACH", "EACCES", "ENF
 FAILURES_PER_S_MAX = 50
 DEADLINE_S = 60
 
+# Fails while the file $ACCEPT_FAULT exists, with the errno in it, and appends a byte to $ACCEPT_FAILURES each
+# time. The connection stays in the queue, as it does when the kernel is short of memory.
+FAILING_ACCEPT = """
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int accept4(int listener, void *address, void *size, int flags) {
+    char number[16] = {0};
+    int file = open(getenv("ACCEPT_FAULT"), O_RDONLY);
+    if (file < 0) return (int)syscall(SYS_accept4, listener, address, size, flags);
+    if (read(file, number, sizeof number - 1) < 0) abort();
+    close(file);
+    file = open(getenv("ACCEPT_FAILURES"), O_WRONLY | O_APPEND);
+    if (write(file, ".", 1) < 0) abort();
+    close(file);
+    errno = atoi(number);
+    return -1;
+}
+"""
+
 Address = tuple[str, int] | str
 
 
 class Faulty:
-    """Starts processes whose accept calls can be made to fail: see tests/support/failing_accept.c."""
+    """Starts processes whose accept calls can be made to fail."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory = directory
         self._stack = stack
         self._fault, self._failures = directory / "fault", directory / "failures"
-        self._library = directory / "failing_accept.so"
-        source = ROOT / "tests/support/failing_accept.c"
-        subprocess.run([program("cc"), "-shared", "-fPIC", "-o", self._library, source], check=True)
+        self._library = preloaded(FAILING_ACCEPT, directory)
 
     def start(self, *arguments: str, ready: str) -> subprocess.Popen[bytes]:
         environment = {
