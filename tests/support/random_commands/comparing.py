@@ -154,8 +154,13 @@ def _consumers(request: Request, ours: bytes, theirs: bytes) -> bool:
 
 
 def _encoding(_: Request, ours: bytes, theirs: bytes) -> bool:
-    """Redis keeps the larger encoding of a hash or list in more cases, and counts a string's key."""
-    allowed = ((b"listpack", b"listpackex"), (b"listpack", b"quicklist"), (b"embstr", b"raw"))
+    """Redis chooses or keeps the larger encoding in more cases."""
+    allowed = (
+        (b"listpack", b"listpackex"),
+        (b"listpack", b"quicklist"),
+        (b"embstr", b"raw"),
+        (b"int", b"raw"),
+    )
     return (_parsed(ours), _parsed(theirs)) in allowed
 
 

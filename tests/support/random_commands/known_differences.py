@@ -42,8 +42,8 @@ def _getkeys(request: list[bytes]) -> bool:
 
 
 def _config_set(request: list[bytes]) -> bool:
-    """In Redis a small array keeps its slice size, and a list its nodes, when these limits change."""
-    return request[2] in (b"ARRAY-SLICE-SIZE", b"LIST-MAX-LISTPACK-SIZE")
+    """In Redis every existing array, list and stream keeps the limits with which it was built."""
+    return request[2] in (b"ARRAY-SLICE-SIZE", b"LIST-MAX-LISTPACK-SIZE", b"STREAM-IDMP-MAXSIZE")
 
 
 def _is_huge(argument: bytes) -> bool:
@@ -81,7 +81,11 @@ def _sort(request: list[bytes]) -> bool:
 
 
 def _xreadgroup(request: list[bytes]) -> bool:
-    """Once Redis has read a stream's history, it ignores CLAIM for the streams that follow."""
+    """Once Redis has read a stream's history, it ignores CLAIM for the streams that follow. It takes released
+    entries for idle only since 1970.
+    """
+    if b"%d" % MAX in _following(request, b"CLAIM"):
+        return True
     if b"CLAIM" not in request or b"STREAMS" not in request:
         return False
     ids = request[(request.index(b"STREAMS") + len(request) + 1) // 2 :]

@@ -31,6 +31,10 @@ def _recorded_id(values: Values) -> bytes:
     )
 
 
+def _any_pattern(values: Values) -> bytes:
+    return bytes(values.pick(b"***??[[]]^-\\abm1x") for _ in range(values.below(7)))
+
+
 def _any_encoding(values: Values) -> bytes:
     return b"%c%d" % (values.pick(b"iu"), 1 + values.below(63))
 
@@ -40,9 +44,8 @@ def _bit_offset(values: Values) -> bytes:
 
 
 _DATABASE = one_of(0, 0, 0, 1, edges=(-1, 16, "x", 2**31, MAX))
-_PATTERN = one_of(
-    "*", "*", "a*", "?", "*1*", "[a-c]*", "[^a]", "m*", "*:0", edges=("", "[", "\\", "[b-a]", "a\\")
-)
+_USUAL_PATTERN = one_of("*", "*", "a*", "?", "*1*", "[a-c]*", "[^a]", "m*", "*:0")
+_PATTERN = either(_USUAL_PATTERN, _USUAL_PATTERN, _any_pattern)
 _REGEX = one_of("a", "^a.*", "[0-9]+$", "^(a|b)c?", "x{8,}", "^$", "\\d", edges=("", "(", "[", "a{2,1}", "*"))
 _FILTER = one_of(".n > 1", ".n == 1 or .s == 'a'", ".s in ['a', 'b']", "!.n", edges=("", "(", ".n ==", "1/0"))
 _JSON = one_of('{"n": 1}', '{"n": 2.5, "s": "a"}', "", edges=("{", "[]", '{"n": null}', '{"s": "\\u00e9"}'))

@@ -39,8 +39,26 @@ EDGE_FLOATS = pool(
 )
 SHORT = pool("a", "b", "c", "d", "ab", "abc", "abd", "B", "", b"\x00", b"a\x00b", b"\xfd\xff\r\n", "a b", "é")
 SIZES = (2, 7, 8, 9, 20, 31, 32, 43, 44, 45, 63, 64, 65)
-LONG_SIZES = (126, 127, 128, 254, 255, 256, 300, 301, 1000, 4090, 4096, 8180, 8192, 9000, 9000, 16_384)
-BURSTS = (5, 17, 17, 40, 40, 127, 128, 129, 300, 511, 512, 513)
+LONG_SIZES = (
+    126,
+    127,
+    128,
+    254,
+    255,
+    256,
+    300,
+    301,
+    1000,
+    4090,
+    4096,
+    8180,
+    8192,
+    9000,
+    9000,
+    16_384,
+    70_000,
+)
+BURSTS = (5, 17, 17, 40, 40, 127, 128, 129, 300, 511, 512, 513, 2500)
 PLACES = ((13.4, 52.5), (0.0, 0.0), (179.9, 10.0), (-179.9, -84.9), (-70.0, 85.0))
 
 
@@ -122,7 +140,7 @@ class Values:
     def start_burst(self, size: int) -> None:
         """With a size, the next request gets that many distinct elements; 0 ends that."""
         self.burst = size
-        self._next_in_burst = self.pick((1, 1, 100, 500)) if size else 0
+        self._next_in_burst = self.pick((1, 1, 100, 500, 2000)) if size else 0
 
     # --- numbers ---
 
@@ -135,7 +153,7 @@ class Values:
     def index(self) -> bytes:
         if self.is_edge():
             return self._edge_integer()
-        reach = self.pick((2, 2, 5, 5, 20, 150, 700))
+        reach = self.pick((2, 2, 2, 5, 5, 5, 20, 20, 150, 700, 3000))
         return b"%d" % (self.below(2 * reach) - reach)
 
     def amount(self) -> bytes:
@@ -159,7 +177,11 @@ class Values:
         return b"%d" % (self.pick((0, 0, 0, 0, 0, 0, 0, 245, 500, 4085)) + self.below(24))
 
     def double(self) -> bytes:
-        return self.pick(EDGE_FLOATS if self.is_edge() else FLOATS)
+        if not self.is_edge():
+            return self.pick(FLOATS)
+        if self.random() < 0.7:
+            return self.pick(EDGE_FLOATS)
+        return b"%r" % ((self.random() - 0.5) * 10.0 ** (self.below(50) - 25))
 
     def score(self) -> bytes:
         if self._same_scores:
