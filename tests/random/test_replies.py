@@ -13,15 +13,17 @@ import pytest
 
 from forked import ForkedNode
 from random_commands import Generator, Step, duel, shown, shrink, surviving
+from random_commands.nodes import Node
 from random_commands.seeds import seeds
 from random_commands.table import FAMILIES, SERVER, commands
 from waiting import wait_until
 from wire import Wire
 
 STEPS_PER_SEED = 2500
-COMMON = ("--bind", "127.0.0.1", "--save", "", "--stream-idmp-duration", "86400")
+COMMANDS_PER_SEED = 3000  # a little less than the average
 REDIS = (
     "redis-8/redis-server",
+    *("--stream-idmp-duration", "86400"),  # as on the node
     *("--locale-collate", "C"),
     *("--hz", "500"),  # it notices a time-out only this often in a second
     *("--vset-force-single-threaded-execution", "yes"),  # with threads, VADD does not count its attributes
@@ -38,27 +40,24 @@ def new_node(fork_node: Callable[..., ForkedNode], free_port: Callable[[], int],
         port = free_port()
         directory = tmp_path / str(port)
         directory.mkdir()
-        log = directory / "output.log"
-        with log.open("wb") as output:
-            node = fork_node(
-                [*COMMON, "--port", str(port), *arguments], output=output.fileno(), directory=directory
-            )
+        node = Node("node", fork_node, port, directory, arguments)
         try:
-            wire = wait_until(lambda: Wire(port, log), "the node answers", not_yet=OSError)
+            node.connect()
+            wire = Wire(port, node.log)
             with wire.socket:
                 yield wire
         finally:
-            node.kill()
-            node.wait()
+            node.stop()
 
     return running
 
 
 def fail(seed: int, turns: list[Any], failure: object, failure_of: Callable[[list[Any]], object]) -> None:
     """Shrinks the turns, and shows what is left with the failure."""
-    kept = shrink(turns, failure_of) if failure_of(turns) else []
+    can_shrink = not isinstance(failure, TimeoutError) and failure_of(turns)  # each try would take a minute
+    kept = shrink(turns, failure_of) if can_shrink else []
     lines = [f"client {turn.client}: {shown(request)}" for turn in kept for request in turn.step]
-    last = (kept and failure_of(kept)) or f"{failure}\n(it did not come again)"
+    last = (kept and failure_of(kept)) or f"{failure}\n(not shrunk: it is a time-out, or did not come again)"
     pytest.fail("\n".join([f"SHOAL_SEED={seed} fails:", *lines[-60:], str(last)]), pytrace=False)
 
 
@@ -73,7 +72,7 @@ class Rivals(ExitStack):
 
     def _start(self) -> None:
         self._ours = self.enter_context(self._new_node())
-        redis = self._start_peer(*REDIS, *COMMON)
+        redis = self._start_peer(*REDIS)
         self.callback(redis.process.kill)
         self._theirs = Wire(redis.port, redis.directory / "server.log")
         self.enter_context(self._theirs.socket)
@@ -81,7 +80,7 @@ class Rivals(ExitStack):
     def difference(self, turns: list[duel.Turn]) -> object:
         try:
             return duel.first_difference(self._ours, self._theirs, turns)
-        except ConnectionError as error:
+        except (ConnectionError, TimeoutError) as error:
             self.close()
             self._start()
             return error
@@ -95,7 +94,7 @@ def test_replies_events_and_data_equal_those_of_redis(
     new_node: Start, start_peer: Start, report_count: Callable[[int], None]
 ) -> None:
     with Rivals(new_node, start_peer) as rivals:
-        for seed in seeds(55_000, STEPS_PER_SEED, share=0.9):
+        for seed in seeds(66_000, COMMANDS_PER_SEED, share=0.9):
             turns = duel.turns_of(seed, STEPS_PER_SEED)
             if difference := rivals.difference(turns):
                 fail(seed, turns, difference, rivals.difference)
@@ -113,6 +112,8 @@ def death(new_node: Start, arguments: tuple[str, ...], turns: list[surviving.Tur
             last = wire.again()  # CLIENT KILL may have closed the first connection
             with last.socket:
                 stats = last.call(b"INFO", b"stats")
+        except TimeoutError as error:
+            return error
         except ConnectionError as error:
             return f"{error}\n{wire.log_end()}"
         return wire.log_end() if re.search(rb"internal_errors:[1-9]", stats) else None
@@ -124,7 +125,7 @@ def death(new_node: Start, arguments: tuple[str, ...], turns: list[surviving.Tur
 def test_no_command_ends_a_node(
     new_node: Start, arguments: tuple[str, ...], report_count: Callable[[int], None]
 ) -> None:
-    for seed in seeds(STEPS_PER_SEED, STEPS_PER_SEED, share=0.1 / 3):
+    for seed in seeds(COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.1 / 3):
         turns = surviving.turns_of(seed * 3 + len(arguments), STEPS_PER_SEED, b"{tag}")
         if why := death(new_node, arguments, turns):
             fail(seed, turns, why, partial(death, new_node, arguments))
