@@ -55,6 +55,8 @@ cdef bint send_by_thread(Plane plane, object connection, int fd, list out) excep
         return False
     elif tls is not None and tls.ssl == NULL:
         return False
+    elif read(connection, at.connection_partial) != Py_None:
+        return False  # it may hold requests for the next turn, and only the reactor comes back for those
     write(connection, at.connection_queued, False)
     data = out[0] if PyList_GET_SIZE(out) == 1 else b"".join(out)
     out.clear()

@@ -57,6 +57,13 @@ def test_a_single_client_is_served_without_them(shoal_node):
     wait_until(lambda: told(client, "stats", "io_threaded_reads_processed") > 0)
 
 
+def test_requests_that_are_left_for_the_next_turn_are_served(node):
+    """After a long transaction and a slow kind of request, the turn ends. No more input follows."""
+    client = in_thread(node)
+    client.send(pack(("MULTI",), *[("SET", "k", b"x" * 3000)] * 100, ("EXEC",), ("LASTSAVE",), ("PING",)))
+    assert [client.reply() for _ in range(104)][-1] == b"PONG"
+
+
 def test_requests_in_pieces_and_long_ones(node):
     client = in_thread(node)
     for byte in pack(("SET", "k", "value")):
