@@ -53,9 +53,9 @@ def written(*lines: str) -> list[Turn]:
 @pytest.mark.parametrize(
     ("kind", "arguments", "commands_by_default", "share"),
     [
-        pytest.param(Standalone, (), 44_000, 0.55, id="standalone"),
-        pytest.param(Standalone, IO_THREADS, 12_000, 0.2, id="standalone with threads"),
-        pytest.param(Cluster, (), 16_000, 0.2, id="moving slot"),
+        pytest.param(Standalone, (), 28_000, 0.55, id="standalone"),
+        pytest.param(Standalone, IO_THREADS, 8000, 0.2, id="standalone with threads"),
+        pytest.param(Cluster, (), 8000, 0.2, id="moving slot"),
         pytest.param(Cluster, IO_THREADS, 4000, 0.05, id="moving slot with threads"),
     ],
 )

@@ -28,6 +28,7 @@ Check = tuple[str, Callable[[DataSet], None]]
 
 REPLICA = "the replica"
 WITH_AOF = ("--appendonly", "yes", "--client-output-buffer-limit", "pubsub 64kb 0 0")
+_CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
 _SHOWN_DIFFERENCES = 5
 
 
@@ -55,7 +56,7 @@ def _now_ms() -> int:
 
 
 def compare_replayed(node: Node, original: DataSet) -> None:
-    _wait_for_rewrite(node)
+    _wait_for_children(node)
     node.call(b"DEBUG", b"LOADAOF")
     compare(original, read_data_set(node))
 
@@ -66,13 +67,13 @@ def compare_rewritten(node: Node, preamble: bytes, original: DataSet) -> None:
     compare_replayed(node, original)
 
 
-def _wait_for_rewrite(node: Node) -> None:
+def _wait_for_children(node: Node) -> None:
     def is_done() -> bool:
         fields = node.info(b"persistence")
         assert fields["aof_last_bgrewrite_status"] == "ok", "the rewrite has failed"
-        return fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0"
+        return all(fields[name] == "0" for name in _CHILDREN)
 
-    node.wait_until(is_done, "the AOF is rewritten")
+    node.wait_until(is_done, "no child is at work")
 
 
 def _is_synced(replica: Node) -> bool:
@@ -148,6 +149,7 @@ class Nodes(ABC):
             limit = int(self.primary.info(b"memory")["used_memory"]) + int(free_bytes)
             self.primary.configure([(b"maxmemory-policy", policy), (b"maxmemory", b"%d" % limit)])
         elif actor == RESYNC:
+            self.wait_for_replica()  # it takes no orders while it is loading
             self.resync()
         else:
             self._clients.send(actor, requests)
@@ -218,7 +220,7 @@ class Standalone(Nodes):
 
     def _save_and_compare_replayed(self, original: DataSet) -> None:
         """The RDB is loaded later, because that drops expired keys, but it is written from the original."""
-        _wait_for_rewrite(self.primary)
+        _wait_for_children(self.primary)
         self.primary.call(b"SAVE")
         compare_replayed(self.primary, original)
 

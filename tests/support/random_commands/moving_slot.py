@@ -22,7 +22,10 @@ MIGRATION = "migration"
 """The turn in which the slot starts to move."""
 TAG = b"{moving}"
 
-_IN_CLUSTER = ("--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-node-timeout", "3600000")
+_IN_CLUSTER = (
+    *("--cluster-enabled", "yes", "--cluster-databases", "16"),
+    *("--cluster-node-timeout", "3600000", "--slot-migration-max-pause", "60000"),
+)
 _SLOT = key_slot(TAG)
 _ENDS = (b"success", b"failed", b"cancelled")
 _FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB", b"SWAPDB"))

@@ -16,8 +16,9 @@ from wire import Wire
 _ARGUMENTS = (
     *("--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "yes", "--appendfsync", "no"),
     *("--repl-diskless-sync-delay", "0", "--repl-timeout", "3600", "--replica-refuse-empty-primary", "no"),
-    *("--stream-idmp-duration", "86400"),
+    *("--stream-idmp-duration", "86400", "--busy-reply-threshold", "3600000"),
 )
+"""No time-out ends anything, however loaded the machine is."""
 _ERROR_COUNTERS = ("internal_errors", "unexpected_error_replies")
 
 
@@ -101,7 +102,7 @@ class Node:
     def check_health(self) -> None:
         """No request raised an exception, and no command of a primary or of a file failed."""
         stats = self.info(b"stats")
-        counted = {name: stats[name] for name in _ERROR_COUNTERS if stats.get(name, "0") != "0"}
+        counted = {name: stats[name] for name in _ERROR_COUNTERS if stats[name] != "0"}
         assert not counted, f"{self.name} counts {counted}:\n{self.log_end()}"
 
     def log_end(self) -> str:
