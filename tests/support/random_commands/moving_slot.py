@@ -23,7 +23,7 @@ MIGRATION = "migration"
 TAG = b"{moving}"
 
 _IN_CLUSTER = (
-    *("--cluster-enabled", "yes", "--cluster-databases", "16"),
+    *("--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-allow-replica-migration", "no"),
     *("--cluster-node-timeout", "3600000", "--slot-migration-max-pause", "60000"),
 )
 _SLOT = key_slot(TAG)
@@ -50,8 +50,10 @@ class Cluster(Nodes):
 
     def connect(self) -> None:
         super().connect()
-        self.primary.call(b"CLUSTER", b"ADDSLOTSRANGE", b"1", b"16383")
-        self.other.call(b"CLUSTER", b"ADDSLOTS", b"0")
+        self.primary.call(b"CLUSTER", b"ADDSLOTS", b"%d" % _SLOT)  # so it refuses keys without the tag
+        self.other.call(
+            b"CLUSTER", b"ADDSLOTSRANGE", *(b"%d" % end for end in (0, _SLOT - 1, _SLOT + 1, 16_383))
+        )
         for node, met in combinations(self.all, 2):
             node.call(b"CLUSTER", b"MEET", *met.address)
         for node in self.all:
