@@ -139,3 +139,14 @@ def test_changes_are_sent_when_their_command_is_disabled_for_clients(cluster_nod
         source.client.expire("{b}timed", 1000)
     assert outcome(source)["state"] == "success"
     assert (target.client.exists("{b}gone"), target.client.ttl("{b}timed") > 0) == (0, True)
+
+
+def test_a_silent_source_is_not_closed_as_an_idle_client(cluster_node: Start) -> None:
+    source, target = cluster_node(), cluster_node()
+    form(source, target)
+    with moving(source, target, pulled=False), standing_still(source.server.process.pid):
+        target.client.config_set("timeout", 1)
+        with pytest.raises(EOFError):
+            target.server.connect().reply()
+        target.client.config_set("timeout", 0)
+    assert outcome(source)["state"] == "success"
