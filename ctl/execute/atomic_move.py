@@ -151,7 +151,7 @@ class AtomicMover:
                 if failures == TRIES_MAX or job.would_fail_again:
                     raise CtlError(
                         f"{route.source} did not hand over {slots_named(left)}: "
-                        + f"{job.state} {job.message}".rstrip(),
+                        + (job.message or job.state),
                         REMEDY if OUT_OF_MEMORY in job.message else "The logs of both nodes may say more.",
                     )
         except LinkError as error:
