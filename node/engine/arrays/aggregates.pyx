@@ -210,6 +210,8 @@ cdef int _reply_number(Request request, Walk* walk, int operation) noexcept nogi
             found = number.value
     if not has_any:
         return request.reply_null()
+    if found != found:  # the sum of both infinities, whose sign depends on the processor
+        return request.reply_bulk(b"nan", 3)
     return request.reply_bulk(shown, snprintf(shown, SHOWN_BYTES_MAX, b"%.17Lg", found))
 
 

@@ -61,7 +61,11 @@ def _head(reply: bytes) -> bytes:
 
 def _exact(double: re.Match[bytes]) -> bytes:
     text = double[1]
-    return b"double %r" % (float(text) + 0.0) if len(text) > 9 or text in (b"0", b"-0") else double[0]
+    return (
+        b"double %r" % (float(text) + 0.0)
+        if len(text) > 9 or b"e" in text or text in (b"0", b"-0")
+        else double[0]
+    )
 
 
 def _same_doubles(request: Request, ours: bytes, theirs: bytes) -> bool:
