@@ -20,9 +20,11 @@ cdef enum:
     STEP_BITS = 7
     STEPS = 1 << STEP_BITS
     ROWS = 35
-    NS_MAX = 2199023255551  # 2 ** 41 - 1, over half an hour: longer calls are clamped to this
     MICROSECOND_ROW = 3  # up to 1023 nanoseconds
     LINE_BYTES_MAX = 192
+
+cdef enum:  # on its own, or clang makes all other constants unsigned too
+    NS_MAX = 2199023255551  # 2 ** 41 - 1, over half an hour: longer calls are clamped to this
 
 
 cdef inline int _row_of(int64_t elapsed_ns) noexcept nogil:

@@ -41,7 +41,10 @@ cdef enum:
 
 cdef double INTEGER_MAX = 4611686018427387904.0  # 2^62
 cdef double[POWERS] _powers
-_powers[:] = [float(10**power) for power in range(POWERS)]
+cdef int _power
+_powers[0] = 1
+for _power in range(1, POWERS):
+    _powers[_power] = 10 * _powers[_power - 1]
 cdef shoal_wide[TENS] _tens  # the top 128 bits of each power of ten, rounded up
 
 

@@ -745,7 +745,8 @@ cdef bint regex_finds(Regex* regex, const char* text, size_t size) noexcept nogi
     """Whether the pattern matches anywhere in a text."""
     cdef const unsigned char* at = <const unsigned char*> text
     cdef const unsigned char* end = at + size
-    cdef int state = _state(regex, NULL, 0, TEXT_EDGE), next
+    cdef uint32_t no_step = 0
+    cdef int state = _state(regex, &no_step, 0, TEXT_EDGE), next
     while at < end:
         next = (<State*> regex.states.start)[state].next[at[0]]
         if next == UNKNOWN:

@@ -27,8 +27,10 @@ from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, READONLY, RO, RW, UPDATE, WRITE, compiled
 
 
-cdef enum:
+cdef enum:  # on its own, or clang makes all other constants unsigned too
     DEADLINE_MAX_MS = 0x3FFFFFFFFFFF  # 48 bits, of which the two highest are reserved, as in Redis
+
+cdef enum:
     ON_STACK = 64
 
     # Conditions on a field's old deadline
@@ -182,7 +184,7 @@ cdef bint _read_condition_and_fields(Request request, int* condition, int* first
     cdef int word = 3
     cdef int64_t count
     cdef bint has_conflict = False
-    condition[0], first[0] = ANY, 0
+    condition[0], first[0], end[0] = ANY, 0, 0
     while word < request.count:
         if _condition(request, word) != ANY:
             has_conflict |= condition[0] not in (ANY, _condition(request, word))

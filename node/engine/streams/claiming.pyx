@@ -333,7 +333,8 @@ cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept 
         told = request.retold
         request.retold.start, request.retold.size, request.retold.room = NULL, 0, 0
         retell_consumer(request, &claims.key, claims.group, 3)
-        append(&request.retold, told.start, told.size)
+        if told.size:
+            append(&request.retold, told.start, told.size)
         close(&told)
 
 

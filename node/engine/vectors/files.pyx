@@ -149,7 +149,7 @@ cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t place, bint co
     _put_string(out, key_of(member), key_bytes(member), compresses)
     if set.attribute_count:
         attributes = attributes_of(node_at(&set.graph, place), &size)
-        _put_string(out, attributes, size, compresses)
+        _put_string(out, attributes if size else <const char*> b"", size, compresses)
     _put_string(out, vector_at(&set.graph, place), set.graph.vector_bytes, False)  # vectors do not compress
     _put_node(out, &set.graph, place)
 
