@@ -39,7 +39,11 @@ FLAGS = ["-O3", "-g0"]
 WARNINGS = [
     "-Wall",
     "-Wextra",
-    "-Wno-attributes",  # .ci/effort.py writes those of gcc and of clang, and each ignores the other's
+    # What .ci/effort.py causes: it writes the attributes of both gcc and clang, adds `inline` even where it
+    # is there already, and leaves the parentheses of the branch hints that it removes.
+    "-Wno-attributes",
+    "-Wno-duplicate-decl-specifier",
+    "-Wno-parentheses-equality",
 ]
 SANITIZERS = {
     "address": ["-fsanitize=address,undefined", "-fno-wrapv"],

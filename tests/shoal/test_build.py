@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from sanitized import library
+
 ROOT = Path(__file__).parents[2]
 GOOD = "def answer():\n    return 42\n"
 NO_HEADER = 'cdef extern from "no_such_header.h":\n    int answer()\n'
@@ -190,6 +192,7 @@ def test_a_module_that_does_not_compile_ends_the_build(
 def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
     build: Build, source: str, warning: str
 ) -> None:
+    library("libasan.so")
     ordinary = build({"one": source})
     assert (ordinary.returncode, warning in ordinary.stderr) == (0, True)
     sanitized = build({}, "--sanitize", "address")
@@ -199,6 +202,7 @@ def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
 def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
     build: Build, tmp_path: Path
 ) -> None:
+    library("libasan.so")
     assert build({"one": GOOD}).returncode == 0
     before = {file: file.stat().st_mtime_ns for file in tmp_path.glob("**/one.*")}
     ended = build({}, "--sanitize", "address")

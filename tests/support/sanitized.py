@@ -44,12 +44,13 @@ REFUSED_ALLOCATION = "WARNING: AddressSanitizer failed to allocate"
 
 Allocator = Literal["malloc", "pages"]
 """With `malloc` each record and each Python object has guard bytes around it, and freed memory is not reused
-soon. With `pages` the engine's own allocator runs, and records are aligned as they are in production.
+soon. With `pages` the engine's own allocator runs, records are aligned as they are in production, and Python
+code is several times faster.
 """
 
 RUNS: dict[Allocator, list[str]] = {
-    "malloc": ["tests/compat", "tests/node/engine", "tests/node/compiled", "tests/node/scripting"],
-    "pages": ["tests/compat", "tests/node/engine/test_memory.py"],
+    "malloc": ["tests/compat", "tests/random"],
+    "pages": ["tests/node/engine", "tests/node/compiled", "tests/node/scripting"],
 }
 
 
@@ -70,7 +71,7 @@ class Sanitized:
     ) -> None:
         self._folder = directory / f"{sanitizer}-{allocator}"
         self.python = self._folder / "python"
-        libraries = ":".join(map(_library, LIBRARIES[sanitizer]))
+        libraries = ":".join(map(library, LIBRARIES[sanitizer]))
         _build(sanitizer, modules)
         (self._folder / "modules").mkdir(parents=True)
         for name in modules or _all_modules():
@@ -103,7 +104,8 @@ class Sanitized:
         return "\n".join(line for line in lines if REFUSED_ALLOCATION not in line)
 
 
-def _library(name: str) -> str:
+def library(name: str) -> str:
+    """The path of a library of gcc; the test that asks is skipped where it is not installed."""
     path = subprocess.check_output([program("gcc"), f"-print-file-name={name}"], text=True).strip()
     if not os.path.isabs(path):
         pytest.skip(f"gcc's {name} is not there")
@@ -124,8 +126,10 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
 
 
 def main(arguments: list[str]) -> int:
-    """Returns 1 if a test fails or a sanitizer reports anything, even in a process that no test misses."""
-    status = 0
+    """Fails if a test fails, or if a sanitizer reports anything, even in a process that no test misses."""
+    _build("address", ())
+    self_test = [PYTHON, "-m", "pytest", "tests/node/compiled/test_bounds.py"]
+    status = 0 if arguments else subprocess.run(self_test, cwd=ROOT, check=False).returncode
     with tempfile.TemporaryDirectory() as directory:
         for allocator, tests in RUNS.items():
             sanitized = Sanitized(Path(directory), "address", allocator=allocator)
