@@ -387,7 +387,7 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
     if source.of_history:
         _reply_history(request, source, consumer, asked.most)
         return True
-    _deliver(request, source, consumer, asked, &old)
+    _deliver(request, source, consumer, asked, &old, has_news)
     close(&old)
     if has_news:
         retell_position(request, &source.key, source.group)
@@ -395,7 +395,9 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
     return True
 
 
-cdef void _deliver(Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old) noexcept nogil:
+cdef void _deliver(
+    Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old, bint has_news
+) noexcept nogil:
     """Delivers the claimed entries to the consumer, then the new ones."""
     cdef size_t place = request.out_bytes
     cdef int64_t replied = old.size // sizeof(StreamId)
@@ -405,9 +407,9 @@ cdef void _deliver(Request request, Source* source, Consumer* consumer, const Re
     cdef const Delivery* delivery
     if replied:
         _reply_claimed(request, source, consumer, old)
-    if replied < asked.most:
+    if has_news:
         open_cursor(&cursor, source.stream, source.group.last_id + 1)
-    while replied < asked.most and next_entry(&cursor, &entry):
+    while has_news and replied < asked.most and next_entry(&cursor, &entry):
         cursor.at, cursor.left = _reply_delivered(request, &cursor, &entry, claims, 0, 0), 1
         replied += 1
         advance(source.stream, source.group, entry.id)
