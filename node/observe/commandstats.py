@@ -66,7 +66,7 @@ class Timing:
         wanted_ns = [slow_us * 1000] if slow_us >= 0 else []
         if spike_ms:
             wanted_ns.append(spike_ms * 1_000_000)
-        self.slow_ns = min(wanted_ns, default=_NEVER_NS)
+        self.slow_ns = min([_NEVER_NS, *wanted_ns])
         self.by_run = self.slow_ns >= RUNS_FROM_NS and not self._alone
         self.tracking = config[directives.LATENCY_TRACKING]
         for changed in self.on_change:

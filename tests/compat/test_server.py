@@ -85,6 +85,8 @@ CLIENT HELP x
 """
 
 SERVER = """
+CONFIG SET slowlog-log-slower-than 9223372036854775807
+CONFIG SET slowlog-log-slower-than 10000
 DBSIZE
 SET a 1
 DBSIZE
