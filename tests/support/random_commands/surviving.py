@@ -47,13 +47,15 @@ def send(node: Wire, turns: list[Turn]) -> None:
             for turn in of_round:
                 with suppress(ConnectionError):  # after QUIT or CLIENT KILL
                     clients[turn.client].sendall(packed(turn.step))
-            for client in clients:
-                _leave(client)
+            _leave(clients)
 
 
-def _leave(client: socket.socket) -> None:
-    with suppress(OSError):  # not connected any more
-        client.shutdown(socket.SHUT_WR)
-    with suppress(ConnectionError):
-        while client.recv(1 << 17):
-            pass
+def _leave(clients: list[socket.socket]) -> None:
+    """All stop sending before any is waited for, because one that debugs a script holds up the others."""
+    for client in clients:
+        with suppress(OSError):  # not connected any more
+            client.shutdown(socket.SHUT_WR)
+    for client in clients:
+        with suppress(ConnectionError):
+            while client.recv(1 << 17):
+                pass
