@@ -44,7 +44,8 @@ cdef int _compare(const void* one, const void* other) noexcept nogil:
 
 cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil:
     """Sorts keys, nearest first."""
-    qsort(keys, count, sizeof(uint64_t), _compare)
+    if count:
+        qsort(keys, count, sizeof(uint64_t), _compare)
 
 
 cdef inline void _push(Heap* heap, uint64_t key) noexcept nogil:
