@@ -46,6 +46,7 @@ WARNINGS = [
     "-Wno-parentheses-equality",
 ]
 SANITIZERS = {
+    # Python's own flags let signed integers wrap, which hides overflows. CFLAGS may replace those flags.
     "address": ["-fsanitize=address,undefined", "-fno-wrapv"],
     "thread": ["-fsanitize=thread"],
 }

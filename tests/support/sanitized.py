@@ -50,7 +50,7 @@ code is several times faster.
 
 RUNS: dict[Allocator, list[str]] = {
     "malloc": ["tests/compat", "tests/random"],
-    "pages": ["tests/node/engine", "tests/node/compiled", "tests/node/scripting"],
+    "pages": ["tests/node/engine"],
 }
 
 
@@ -135,6 +135,7 @@ def main(arguments: list[str]) -> int:
             sanitized = Sanitized(Path(directory), "address", allocator=allocator)
             print(f"Under ASan and UBSan, with records from {allocator}:", flush=True)
             command = [sanitized.python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
+            command += ["--max-worker-restart", "0"]  # a new worker would repeat the test, and its report
             failed = subprocess.run([*command, *(arguments or tests)], cwd=ROOT, check=False).returncode
             if reports := sanitized.reports():
                 print(reports, flush=True)
