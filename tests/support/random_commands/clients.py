@@ -30,7 +30,7 @@ TRACKER = "tracker"  # a writer with CLIENT TRACKING
 READER = "reader"  # a writer at the replica, which refuses its writes
 
 # Turns that the test itself takes
-CHECKPOINT = "checkpoint"  # compares the replica now, before later requests overwrite a difference
+CHECKPOINT = "checkpoint"  # compares some copies now, before later requests overwrite a difference
 RESYNC = "resync"  # the replica starts over with a full sync
 MEMORY = "memory"  # its request is a policy, and the bytes that maxmemory leaves free
 
@@ -52,7 +52,10 @@ _UPKEEP = (
     [b"BGREWRITEAOF"],
     [b"CLIENT", b"KILL", b"TYPE", b"pubsub"],
 )
-_FILLING = b"for n = 1, ARGV[1] do local name = string.rep('n', n %% 40) .. n; redis.pcall(%b) end"
+_FILLING = b"""for n = 1, ARGV[1] do
+    local name = string.rep('n', n %% 500 == 1 and ARGV[2] or n %% 40) .. n
+    redis.pcall(%b)
+end"""
 _FILLS = (
     (b"string:0", 200, b"'SET', KEYS[1] .. n, n, 'PX', n % 20 + 1"),
     (b"string:0", 1, b"'SETRANGE', KEYS[1], 300000, name"),
@@ -64,7 +67,10 @@ _FILLS = (
     (b"stream:0", 3000, b"'XADD', KEYS[1], '*', n % 2, name"),
     (b"array:0", 3000, b"'ARSET', KEYS[1], n * 3, name"),
 )
-"""A key, and how often a script runs a command on it: for more data than a node handles in one step."""
+"""A key, how often a script may run a command on it, and the command: for more data than a node handles in
+one step. The first element and a few others are long.
+"""
+_LONG_BYTES = (100, 5000, 9000, 70_000)
 _SMALL_BUFFER_BYTES = 4096
 _ROUND_REQUESTS = (100, 300, 1000)
 
@@ -113,9 +119,10 @@ def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], pref
         yield Turn(actor, rng.choice(_SUBSCRIPTIONS))
     if rng.random() < 0.1:
         yield Turn(rng.choice((f"{LISTENER} 2", f"{SLOW} 3")), [[b"MONITOR"]])
-    if rng.random() < 0.1:
+    if rng.random() < 0.25:
         key, times, command = rng.choice(_FILLS)
-        yield Turn(WRITER, [[b"EVAL", _FILLING % command, b"1", prefix + key, b"%d" % times]])
+        sizes = [b"%d" % rng.choice((3, 3, times // 10 + 1, times)), b"%d" % rng.choice(_LONG_BYTES)]
+        yield Turn(WRITER, [[b"EVAL", _FILLING % command, b"1", prefix + key, *sizes]])
     while True:
         actor = rng.choice(actors)
         for _ in range(rng.choice((1, 3) if actor in (LEAVER, PATIENT) else (1, 10, 40, 100))):

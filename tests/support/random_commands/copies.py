@@ -10,7 +10,7 @@ from __future__ import annotations
 import time
 import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import groupby, islice
@@ -87,9 +87,13 @@ class Nodes(ABC):
         self.primary, self.replica, self.other = self.all = primary, replica, other
         self._clients = Clients(primary, replica)
 
+    def quick_checks(self) -> Iterator[Check]:
+        """The copies that are compared at each checkpoint, and first at the end."""
+        yield REPLICA, self.compare_replica
+
     @abstractmethod
     def checks(self) -> Iterator[Check]:
-        """The copies that are compared after the replica, in order."""
+        """The copies that are compared only at the end, in order."""
 
     @abstractmethod
     def resync(self) -> None:
@@ -110,9 +114,12 @@ class Nodes(ABC):
             self.reset(seed)
             for actor, group in groupby(turns, lambda turn: turn.actor):
                 self.take_turn(actor, [request for turn in group for request in turn.requests])
-            self._freeze()
-            original = read_data_set(self.primary)
-        for name, check in [(REPLICA, self.compare_replica), *self.checks()]:
+            self._compare([*self.quick_checks(), *self.checks()], last_check)
+
+    def _compare(self, checks: Iterable[Check], last_check: str = "") -> None:
+        self._freeze()
+        original = read_data_set(self.primary)
+        for name, check in checks:
             with self._checking(name):
                 check(original)
             if name == last_check:
@@ -141,8 +148,7 @@ class Nodes(ABC):
 
     def take_turn(self, actor: str, requests: list[Request]) -> None:
         if actor == CHECKPOINT:
-            self._freeze()
-            self.compare_replica(read_data_set(self.primary))
+            self._compare(self.quick_checks())
             self._thaw()
         elif actor == MEMORY:
             policy, free_bytes = requests[-1]
@@ -190,9 +196,12 @@ class Standalone(Nodes):
     def resync(self) -> None:
         self.replica.ask([[b"REPLICAOF", b"NO", b"ONE"], [b"REPLICAOF", *self.primary.address]])
 
+    def quick_checks(self) -> Iterator[Check]:
+        yield from super().quick_checks()
+        yield "DUMP and RESTORE", self._compare_restored
+
     def checks(self) -> Iterator[Check]:
         yield "a new replica", self._compare_synced
-        yield "DUMP and RESTORE", self._compare_restored
         yield "the replayed AOF", self._save_and_compare_replayed
         yield "the replica's replayed AOF", partial(compare_replayed, self.replica)
         yield "the AOF rewritten as commands", partial(compare_rewritten, self.primary, b"no")
