@@ -21,13 +21,14 @@ record stores its own directory, and a cluster loaded from a copy has no process
 
 from __future__ import annotations
 
+import fcntl
 import json
 import math
 import os
 import shlex
 import shutil
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -280,6 +281,33 @@ def _credentials(record: dict[str, Any]) -> Credentials:
     return Credentials(record["user"], record["password"], TlsOptions(**tls) if tls else None)
 
 
+def save_nodes(cluster: LocalCluster) -> None:
+    """Like `save`, but keeps the recorded credentials: another ctl may be rotating them."""
+    with _recorded(cluster) as now:
+        save(replace(cluster, credentials=now.credentials, sentinel_password=now.sentinel_password))
+
+
+def save_credentials(cluster: LocalCluster) -> None:
+    """Records only the credentials: another ctl may be starting nodes."""
+    with _recorded(cluster) as now:
+        save(replace(now, credentials=cluster.credentials, sentinel_password=cluster.sentinel_password))
+
+
+@contextmanager
+def _recorded(cluster: LocalCluster) -> Iterator[LocalCluster]:
+    """The record as it is now, under a lock on its directory. Raises CtlError."""
+    try:
+        descriptor = os.open(cluster.directory, os.O_RDONLY)
+    except OSError as error:
+        raise _cannot("write", str(cluster.directory / STATE_FILE), error) from error
+    try:
+        with suppress(OSError):  # NFS locks only what is open for writing
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield load(cluster.directory) or cluster
+    finally:
+        os.close(descriptor)
+
+
 def save(cluster: LocalCluster) -> None:
     """Writes the record atomically and for its owner only, since it may hold a password. Raises CtlError."""
     record = {
@@ -399,7 +427,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
             program = chosen[node.port][0]
             command = [*chosen[node.port], *cluster.arguments(node)]
             cluster = cluster.with_process(node.port, spawn(command, cluster.log_path(node)))
-            save(cluster)
+            save_nodes(cluster)
     except OSError as error:
         raise CtlError(f"cannot start {program}: {error.strerror}") from error
     return cluster
@@ -410,7 +438,7 @@ def _launch_together(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> Local
     with spawn_forks(begun(), list(map(cluster.arguments, nodes)), cluster.log_path(nodes[0])) as processes:
         for node, process in zip(nodes, processes, strict=True):
             cluster = cluster.with_process(node.port, process)
-        save(cluster)
+        save_nodes(cluster)
     return cluster
 
 

@@ -128,7 +128,7 @@ def with_files(cluster: LocalCluster, changed: Mapping[str, str]) -> LocalCluste
         key=changed.get(tls.key or "", tls.key),
     )
     cluster = replace(cluster, credentials=replace(cluster.credentials, tls=tls))
-    local.save(cluster)
+    local.save_credentials(cluster)
     return cluster
 
 
@@ -139,5 +139,5 @@ def with_password(cluster: LocalCluster, password: str, kind: str = NODES) -> Lo
         cluster = replace(cluster, credentials=replace(cluster.credentials, password=password or None))
     is_same = not cluster.watched or of_sentinels == cluster.credentials.password
     cluster = replace(cluster, sentinel_password=None if is_same else of_sentinels)
-    local.save(cluster)
+    local.save_credentials(cluster)
     return cluster

@@ -113,7 +113,7 @@ class _Turn:
         await self._give_back(users)
         if self._step.server:
             cluster, _ = self._local()
-            local.save(cluster.seen(servers_of(await self._site.look())))
+            local.save_nodes(cluster.seen(servers_of(await self._site.look())))
         self._site.former[self._step.node] = member.server or self._step.before
 
     def _has_it(self, member: Member) -> bool:

@@ -58,5 +58,5 @@ def note_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: On
         on_event(Note("Other nodes run a different version: `ctl cluster upgrade` restarts them one by one."))
     seen = cluster.seen(now)
     if seen != cluster:
-        local.save(seen)
+        local.save_nodes(seen)
     return seen

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import sys
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute import local
+from ctl.execute import local, local_growth
 from ctl.execute.fleet import Credentials
 from ctl.execute.local import LocalCluster
 from ctl.execute.processes import Process
@@ -27,6 +28,16 @@ def test_the_record_is_read_back_as_written_and_private(tmp_path: Path) -> None:
     assert local.load(tmp_path / "c") == replace(cluster, phase="ready")
     assert os.stat(tmp_path / "c" / "cluster.json").st_mode & 0o077 == 0
     assert local.load(tmp_path) is None
+
+
+def test_starting_nodes_and_changing_the_password_do_not_undo_each_other(tmp_path: Path) -> None:
+    """Each ctl has read the record before the other wrote it."""
+    before = prepared(tmp_path / "c")
+    local_growth.with_password(before, "second")
+    started = local.launch(before, before.nodes[:1], (sys.executable, "-c", ""))
+    assert local.load(tmp_path / "c") == replace(started, credentials=Credentials(password="second"))
+    local_growth.with_password(before, "third")
+    assert local.load(tmp_path / "c") == replace(started, credentials=Credentials(password="third"))
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"format": 1}', '{"format": 1, "host": 5, "nodes": [{}]}'])
