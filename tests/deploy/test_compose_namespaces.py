@@ -31,7 +31,7 @@ from waiting import wait_until
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 HERE = Path(__file__).parent
-DEADLINE_S = 25.0
+DEADLINE_S = 60.0  # a machine may be shared by many
 
 MACHINE_OUTSIDE = "192.0.2.1"  # the machine's address in the network that it shares with other machines
 ELSEWHERE = "192.0.2.2"

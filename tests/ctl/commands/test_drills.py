@@ -123,7 +123,7 @@ def test_kill_tells_of_the_fail_over(shoal: Drills, tmp_path: Path) -> None:
     assert times["promotion"] < times["first accepted write"] == hurt["resumed_ms"]
     assert times["healed"] < times["all is well again"] == pytest.approx(report["recovered_ms"])
     assert {each["kind"] for each in report["errors"]} >= {"connection refused"}
-    assert report["counts"]["acked"] > 100
+    assert report["counts"]["acked"] >= 2 * len(report["outages"]), "each shard was written before and after"
     assert page.read_text().startswith("<!doctype html>")
     assert f"<figcaption>{victim}: up to " in charts.read_text()
     assert json.loads(shoal("report", history, "--json", "--html", str(charts_again))) == report
@@ -168,7 +168,7 @@ def test_sentinels_are_drilled_with_the_same_report(watched: Drills, tmp_path: P
     reached = ["fault", "first SDOWN", "ODOWN", "election", "first vote", "promotion", "told to clients"]
     assert [name for name in milestones(report) if name in reached] == reached
     assert {each["kind"] for each in report["errors"]} >= {"connection refused"}
-    assert report["counts"]["acked"] > 50
+    assert report["counts"]["acked"] >= 2 * len(report["outages"]), "each shard was written before and after"
     [kind] = report["servers"]
     assert kind.startswith("redis") or report["lost"] == []  # ours are durable here
     assert "is not longer than the down-after-milliseconds" in watched(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -78,9 +79,10 @@ def test_nothing_else_can_be_asked_for(verb: str, values: Mapping[str, str]) -> 
 
 
 def test_how_to_get_in_is_passed_on_where_no_other_user_sees_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [name for name in os.environ if name.startswith("SHOAL_")]:  # settings of the test run
+        monkeypatch.delenv(name)
     monkeypatch.setenv("SHOAL_DIR", "elsewhere")
     monkeypatch.setenv("HOME", "/home/a")
-    monkeypatch.delenv("SHOAL_COMPILED", raising=False)  # where these tests run interpreted
     secret = Credentials("admin", "geheim", TlsOptions(ca_file="/ca", insecure=True))
     found = environment_of(secret, [Address("a", 1), Address("::1", 2)], None)
     ours = {name: value for name, value in found.items() if name.startswith("SHOAL_")}

@@ -37,7 +37,7 @@ KEYS = 8
 CHANGING = ("MIGRATE", "SETSLOT")
 DEADLINE_S = 60.0
 OPTIONS = (("save", '""'), ("cluster-node-timeout", "1000"))
-DURABLE = (("appendonly", "yes"), ("appendfsync", "everysec"))
+DURABLE = (("appendonly", "yes"), ("appendfsync", "always"))  # everysec postpones writes on a slow disk
 SLOTS = SlotSet([6001, 6002, 6003])
 # A group is opened at the target and at the source, its keys are sent, it is closed at the target and at the
 # source; others have heard of it then. Groups have 2 slots and 1. Shoal nodes get a MIGRATE for each slot,
