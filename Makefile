@@ -18,8 +18,8 @@ help:
 	@echo "make down         stop that cluster and remove its data"
 	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other"
 	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
-	@echo "make soak         the long tests too; SHOAL_SOAK_S=3600 lets the mixed workload between Shoal and"
-	@echo "                  redis-server run for an hour in each direction"
+	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
+	@echo "                  mixed workload between Shoal and redis-server run for an hour in each direction"
 	@echo "make sanitize     run the tests of compiled code under ASan and UBSan (gcc); TESTS=PATH: only those"
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
@@ -111,6 +111,9 @@ quick: test  # scripts may know it by this name
 slow: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest -m slow --slow-share $(SHARE) --ignore tests/shoal/test_installation.py --durations 10
 
+# Both files of tests/random send this many.
+soak: export SHOAL_RANDOM_COMMANDS ?= 5000000
+soak: export SHOAL_SEED ?= $(shell date +%s)
 soak: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest
 
