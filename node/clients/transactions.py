@@ -20,10 +20,11 @@ Source: https://redis.io/docs/interact/transactions/, https://redis.io/commands/
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.base.free_memory import can_allocate
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass
 from node.keyspace.database import Database
@@ -33,6 +34,8 @@ from node.resp.encode import error
 from node.session.queue import Queue, Queued, Units, Watch, WatchedKey
 from node.session.session import Session
 
+_LARGE_BYTES = 1 << 20
+_TOO_LARGE = error(b"OOM the command was executed, but its reply is too large")
 EXECABORT = b"EXECABORT Transaction discarded because of previous errors."
 
 _GROUP_EVENTS = frozenset(
@@ -99,7 +102,7 @@ class Transactions:
         with units.unit(session):
             if session.from_primary:
                 return self._obey(units, session, queue.requests)
-            return [self._run(units, session, request) for request in queue.requests]
+            return _affordable(self._run(units, session, request) for request in queue.requests)
 
     @staticmethod
     def _obey(units: Units, session: Session, requests: list[Queued]) -> list[bytes]:
@@ -237,3 +240,17 @@ class Transactions:
         """How many clients are watching keys."""
         watched = self._watched
         return len({session for sessions in watched.values() for session in sessions}) if watched else 0
+
+
+def _affordable(replies: Iterable[bytes]) -> list[bytes]:
+    """The replies, with an error in place of each for which there is no memory: see node.engine.request."""
+    kept = []
+    size_bytes, granted_bytes = 0, _LARGE_BYTES
+    for reply in replies:
+        needed_bytes = size_bytes + len(reply)
+        if needed_bytes > granted_bytes and can_allocate(3 * needed_bytes):
+            granted_bytes = needed_bytes * 5 // 4
+        if needed_bytes <= granted_bytes:
+            size_bytes = needed_bytes
+        kept.append(reply if needed_bytes <= granted_bytes else _TOO_LARGE)
+    return kept

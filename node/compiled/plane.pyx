@@ -12,7 +12,7 @@ from node.engine.records cimport STRING_BYTES_MAX
 
 
 cdef enum:
-    LENT_BYTES_MAX = 16 << 20  # what the socket does not accept is copied, so beyond this the memory is checked
+    UNCHECKED_BYTES_MAX = 4 << 20  # of lent values: what the socket does not accept is copied, and needs memory
 
 
 cdef class Native:
@@ -86,8 +86,11 @@ cdef class Plane(Request):
         cdef Lent* lent
         if size <= STRING_BYTES_MAX or not self._may_lend or self.in_unit or self._lent_count == LENT_MAX:
             return Request.reply_bulk(self, data, size)
-        if self._running is None or not self._running.lends or self._lent_bytes > LENT_BYTES_MAX:
+        if self._running is None or not self._running.lends or not self.may_cut:
             return Request.reply_bulk(self, data, size)
+        if self._lent_bytes + size > UNCHECKED_BYTES_MAX and not self._may_grow(self._lent_bytes + size):
+            self.is_cut = True
+            return 0
         self.reply_length(c"$", size)
         lent = &self._lent[self._lent_count]
         lent.at, lent.start, lent.size = self.out_bytes, data, size

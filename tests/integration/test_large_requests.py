@@ -69,6 +69,7 @@ LARGE_REPLIES = [
     ["HRANDFIELD", "hash", -2_000_000, "WITHVALUES"],
     ["ZRANDMEMBER", "zset", -2_000_000, "WITHSCORES"],
     ["VRANDMEMBER", "vectors", -2_000_000],
+    ["GET", "big string"],
     ["MGET", *["string"] * 1000],
     ["HMGET", "hash", *["f"] * 1000],
     ["SMEMBERS", "big set"],
@@ -117,6 +118,15 @@ def test_the_other_commands_of_a_transaction_run(call):
     call("SCARD", "set")
     first, second, third = call("EXEC")
     assert (first, _error(second), third) == (MB, TOO_LARGE, 1)
+
+
+def test_a_transaction_of_many_large_replies_keeps_the_first_ones(call):
+    call("MULTI")
+    for _ in range(200):
+        call("GET", "string")
+    replies = call("EXEC")
+    assert replies[0] == b"v" * MB
+    assert _error(replies[-1]).startswith("OOM ")
 
 
 def test_a_script_gets_the_error(call):
