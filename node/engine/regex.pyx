@@ -453,8 +453,8 @@ cdef int _escape(Parser* parser) noexcept nogil:
     if 48 <= byte <= 57:
         parser.reference = max(parser.reference, byte - 48)
         return _node(parser, EMPTY, 0, 0)
-    if byte == c"x" and parser.at < parser.end:
-        number, is_long = 0, parser.at[0] == c"{"
+    if byte == c"x":  # without digits it is a zero byte
+        number, is_long = 0, _sees(parser, 0, c"{")
         parser.at += is_long
         while parser.at < parser.end and (is_long or digits < 2):
             if 48 <= parser.at[0] <= 57:

@@ -41,6 +41,7 @@ ARGREP t - + EXACT beta NOCASE|ARGREP t - + MATCH eta WITHVALUES|ARGREP t + - MA
 ARGREP t - + GLOB *a* RE ^[0-9]+$|ARGREP t 1 9 MATCH a MATCH m AND|ARGREP t - + MATCH a AND OR MATCH m
 ARGREP t - + MATCH|ARGREP t - + LIMIT 1 NOCASE|ARGREP t - + MATCH a LIMIT 0|ARGREP t x + MATCH a
 ARGREP t - + MATCH a LIMIT x|ARGREP t - + MATCH a foo|ARGREP t - + RE (|ARGREP t - + RE (a)\\1
+ARSET letters 0 x xg|ARGREP letters - + RE "\\\\x"
 ARSET infinite 0 inf -inf|AROP infinite 0 1 SUM|ARGREP s - + MATCH a|ARGREP nokey - + MATCH a
 """
 
