@@ -295,17 +295,20 @@ def save_credentials(cluster: LocalCluster) -> None:
 
 @contextmanager
 def _recorded(cluster: LocalCluster) -> Iterator[LocalCluster]:
-    """The record as it is now, under a lock on its directory. Raises CtlError."""
+    """The record as it is now, under a lock. Raises CtlError."""
+    path = cluster.directory / STATE_FILE
+    if not path.exists():
+        yield cluster
+        return
     try:
-        descriptor = os.open(cluster.directory, os.O_RDONLY)
+        while True:
+            with path.open("r+") as file:
+                fcntl.flock(file, fcntl.LOCK_EX)
+                if os.path.samestat(os.fstat(file.fileno()), path.stat()):  # else it was replaced meanwhile
+                    yield load(cluster.directory) or cluster
+                    return
     except OSError as error:
-        raise _cannot("write", str(cluster.directory / STATE_FILE), error) from error
-    try:
-        with suppress(OSError):  # NFS locks only what is open for writing
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield load(cluster.directory) or cluster
-    finally:
-        os.close(descriptor)
+        raise _cannot("write", str(path), error) from error
 
 
 def save(cluster: LocalCluster) -> None:
