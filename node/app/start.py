@@ -110,6 +110,9 @@ def serve(startup: Startup, given: bool) -> int:
         pid_file.remove()
         log.warning(str(failed))
         return 1
+    except ImportError:  # not a bug but a broken installation, which node.__main__ explains
+        pid_file.remove()
+        raise
     except Exception as failed:  # noqa: BLE001  it belongs in the log, which may not be standard error
         pid_file.remove()
         log_internal_error(log, failed, "outside any client's request; exiting without saving")
