@@ -91,15 +91,15 @@ def test_the_heap_of_lua_is_not_counted(client):
 
 
 def test_a_fragmented_heap_makes_a_look_no_slower():
-    """The C library's own statistics visit each of the 50,000 free chunks."""
+    """The C library's own statistics visit each of the 200,000 free chunks, which takes many milliseconds."""
 
     def cost_s() -> float:
         return min(timeit.repeat(memory.usage, timer=time.thread_time, number=1, repeat=20))
 
-    data = [bytes(600 + number % 300) for number in range(100_000)]
+    data = [bytes(520 + number % 100) for number in range(400_000)]
     whole_s = cost_s()
     del data[::2]
-    assert cost_s() < 1.5 * whole_s + 0.0001
+    assert cost_s() < 1.5 * whole_s + 0.001
 
 
 def test_the_debug_allocator_of_python_is_left_alone():

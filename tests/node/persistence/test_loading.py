@@ -34,6 +34,7 @@ def test_guard_holds_from_the_first_expectation_to_the_end() -> None:
 def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 1_000.0
     monkeypatch.setattr(module.time, "time", lambda: now_s)
+    monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
     loading = Loading(Guards())
     assert told_by(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
     loading.begin(4000)

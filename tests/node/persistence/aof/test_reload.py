@@ -107,8 +107,8 @@ def test_files_that_cannot_be_loaded_end_the_process(
 ) -> None:
     """What is in memory by then is nobody's data."""
 
-    class EndError(Exception):
-        pass
+    class EndError(BaseException):
+        """Like the end of the process, it cannot be caught as an error."""
 
     def end(status: int) -> None:
         raise EndError(status)
