@@ -289,6 +289,11 @@ XREAD STREAMS a string x 0
 """
 
 GROUPS = """
+XADD negative-lag 1-1 f v
+XADD negative-lag 3-1 f v
+XGROUP CREATE negative-lag g 2-1 ENTRIESREAD 2
+XREADGROUP GROUP g c STREAMS negative-lag >
+XINFO GROUPS negative-lag
 XGROUP CREATE s g 0
 XGROUP CREATE s g $ MKSTREAM
 XGROUP CREATE s g 0

@@ -9,7 +9,7 @@ from node.engine.streams.value cimport Stream
 
 cdef enum:
     NEVER_MS = -1  # `active_ms` of a consumer that was never active
-    NOT_KNOWN = -1  # for a group's `entries_read` or lag
+    NOT_KNOWN = -1  # for a group's `entries_read`
 
 
 cdef struct Consumer:

@@ -14,7 +14,7 @@ known again at a position whose number is certain: before the first entry, at th
 Source: https://redis.io/docs/data-types/streams/, "Consumer groups"; t_stream.c of Redis 7.4 for counting.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 
 from node.engine.memory cimport free
 from node.engine.streams.ages cimport ages_bytes, close_ages, copy_ages, drop_age, put_age
@@ -202,7 +202,8 @@ cdef void advance(const Stream* stream, Group* group, StreamId id) noexcept nogi
 
 
 cdef int64_t lag_of(const Stream* stream, const Group* group) noexcept nogil:
-    """The number of entries not yet delivered to a group; NOT_KNOWN if it cannot be determined.
+    """The number of entries not yet delivered to a group; INT64_MIN if it cannot be determined. A wrong
+    ENTRIESREAD can make it negative.
 
     Follows Redis 7.4. Earlier versions kept counting entries that were deleted or trimmed unread.
     """
@@ -212,7 +213,7 @@ cdef int64_t lag_of(const Stream* stream, const Group* group) noexcept nogil:
     if group.entries_read != NOT_KNOWN and _goes_on_from(stream, group.last_id):
         return stream.entries_added - group.entries_read
     read = entries_up_to(stream, group.last_id)
-    return NOT_KNOWN if read == NOT_KNOWN else stream.entries_added - read
+    return INT64_MIN if read == NOT_KNOWN else stream.entries_added - read
 
 
 cdef int64_t entries_up_to(const Stream* stream, StreamId id) noexcept nogil:

@@ -4,7 +4,7 @@
 Source: the pages of its subcommands; t_stream.c of Redis 7.4.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
 from node.engine.command cimport whole
@@ -57,9 +57,9 @@ cdef inline void _number(Request request, const char* name, int64_t number) noex
     request.reply_integer(number)
 
 
-cdef inline void _count(Request request, const char* name, int64_t count) noexcept nogil:
-    """Replies with a count, or null if it is unknown."""
-    if count == NOT_KNOWN:
+cdef inline void _count(Request request, const char* name, int64_t count, int64_t unknown) noexcept nogil:
+    """Replies with a count, or null if it is `unknown`."""
+    if count == unknown:
         _name(request, name)
         request.reply_null()
     else:
@@ -73,8 +73,8 @@ cdef inline void _id(Request request, const char* name, StreamId id) noexcept no
 
 cdef void _position(Request request, const Stream* stream, const Group* group) noexcept nogil:
     _id(request, b"last-delivered-id", group.last_id)
-    _count(request, b"entries-read", group.entries_read)
-    _count(request, b"lag", lag_of(stream, group))
+    _count(request, b"entries-read", group.entries_read, NOT_KNOWN)
+    _count(request, b"lag", lag_of(stream, group), INT64_MIN)
 
 
 # XINFO STREAM

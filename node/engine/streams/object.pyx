@@ -4,7 +4,7 @@
 from collections import namedtuple
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t
+from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
 from node.compiled.listpacks cimport Text
 from node.engine.streams.elements cimport read_text
@@ -67,8 +67,8 @@ cdef inline bytes _text(const Name* name):
     return PyBytes_FromStringAndSize(name.text, name.size)
 
 
-cdef inline object _known(int64_t count):
-    return None if count == NOT_KNOWN else count
+cdef inline object _known(int64_t count, int64_t unknown):
+    return None if count == unknown else count
 
 
 cdef list _given_back(const GroupValue* group):
@@ -97,7 +97,7 @@ cdef object _group(const Value* stream, const GroupValue* group):
         owner = None if delivery.consumer == NULL else _text(&delivery.consumer.name)
         pending[delivery.id] = Delivery(owner, delivery.time_ms, delivery.count)
         move_on(&group.pending, &place)
-    counts = _known(group.entries_read), _known(lag_of(stream, group))
+    counts = _known(group.entries_read, NOT_KNOWN), _known(lag_of(stream, group), INT64_MIN)
     return Group(group.last_id, *counts, consumers, pending, _given_back(group))
 
 
