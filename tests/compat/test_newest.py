@@ -253,6 +253,7 @@ XREADGROUP GROUP g c CLAIM 1 STREAMS end >
 """
 
 PRODUCING = """
+XADD far 9223372036854775808-1 f v|XADD far IDMP p a * f v|XADD far IDMP p a * f v
 XADD s 5-1 f v|XINFO STREAM s|XINFO STREAM s FULL
 XADD s IDMP p a 9-1 f v|XADD s IDMP p a 9-* f v|XADD s IDMPAUTO p 9-1 f v|XADD s IDMP p a x f v
 XADD s IDMP p a 9-1 f

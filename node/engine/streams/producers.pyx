@@ -32,7 +32,7 @@ cdef Producers* new_producers(int64_t duration_s, int64_t most) noexcept nogil:
 
 
 cdef inline bint _is_old(const Producers* producers, const Sent* sent, int64_t now_ms) noexcept nogil:
-    return <int64_t> ms_of(sent.id) <= now_ms - 1000 * producers.duration_s
+    return ms_of(sent.id) <= <uint64_t> max(now_ms - 1000 * producers.duration_s, 0)
 
 
 cdef Sent* find_sent(
