@@ -305,14 +305,18 @@ def test_a_client_that_waits_is_sent_after_the_slot(nodes: Nodes) -> None:
 
 @pytest.mark.slow
 def test_nodes_come_and_go(nodes: Nodes) -> None:
-    """add-node, rebalance --cluster-use-empty-masters, call, rebalance by weight, del-node, under traffic."""
+    """add-node; then under traffic rebalance, call, rebalance by weight, and del-node."""
     first = next(iter(nodes.processes))
     expected = fill(nodes, list(range(0, 16384, 40)), per_slot=1)
     traffic = Traffic(nodes, [f"{key}:{{{key}}}" for key in list(expected)[:50]])
+    [new] = nodes.start(1)
+    nodes.cli("add-node", address(new), address(first))
+    eventually(nodes.agree, "the new node is known")
+    # redis-py knows only nodes that have slots, and raises AttributeError when ASK names another.
+    move = ("--cluster-from", nodes.id_of(first), "--cluster-to", nodes.id_of(new))
+    nodes.cli("reshard", address(first), *move, "--cluster-slots", 1, "--cluster-yes")
+    eventually(nodes.agree, "its first slot is known")
     with traffic.running():
-        [new] = nodes.start(1)
-        nodes.cli("add-node", address(new), address(first))
-        eventually(nodes.agree, "the new node is known")
         nodes.cli("rebalance", address(first), "--cluster-use-empty-masters")
         eventually(nodes.agree, "the new map is known")
         assert len(nodes.owned(new)) > 4000
