@@ -158,10 +158,10 @@ class Reader:
         length = self._checked(self.read_length())
         if length > packed_length * lzf.EXPANSION_MAX:
             raise self.error(f"{packed_length} bytes of LZF cannot expand to {length}")
-        if not can_allocate(2 * length):  # it is copied when it is stored
-            raise self.error(NO_MEMORY)
         start = self.offset
         packed = self.read_bytes(packed_length)
+        if not can_allocate(2 * length):  # it is copied when it is stored
+            raise self.error(NO_MEMORY)
         try:
             return lzf.decompress(packed, length)
         except RdbError as error:
