@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import runpy
+from enum import EnumType
 from importlib import import_module
 from pathlib import Path
 
@@ -31,6 +32,8 @@ def test_its_names_and_parameters_are_accepted(release: Path) -> None:
             continue
         module, name, *member = path.split(".")
         thing = getattr(import_module(f"gossip.testing.{module}"), name)
+        if isinstance(thing, EnumType) and not member:
+            continue  # its parameters are Python's, and change with Python's version
         now = parameters(members(thing)[member[0]] if member else thing)
         assert {word.rstrip("=") for word in before.split()} <= {word.rstrip("=") for word in now}, path
         assert {word for word in now if not word.endswith("=")} <= set(before.split()), path
