@@ -233,6 +233,7 @@ class Eviction:
         if not self._limit_bytes:
             return False
         self._look(time.monotonic())
+        self._is_exact = False  # the caller may free memory, so the next turn measures again before it evicts
         return self._over_bytes > 0
 
     def _settle(self, *, full: bool) -> None:

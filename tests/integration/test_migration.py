@@ -584,7 +584,7 @@ def test_a_target_whose_disk_has_forgotten_the_hand_over(make_cluster: Callable[
     source has deleted the keys, and the others know who has them.
     """
     cluster = make_cluster(3, 0, "--appendonly", "yes", "--appendfsync", "always")
-    source, target, _ = cluster.primaries
+    source, target, third = cluster.primaries
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.debug("PREVENT-PAUSE", True)
@@ -594,6 +594,10 @@ def test_a_target_whose_disk_has_forgotten_the_hand_over(make_cluster: Callable[
     source.debug("PREVENT-PAUSE", False)
     source.reaches("success")
     wait_until(lambda: source.redis.dbsize() == 0, "the source has let go")
+    wait_until(
+        lambda: min(third.redis.execute_command("CLUSTER", "SLOTS"))[2][1] == target.port,
+        "the third node knows who has the slots",
+    )
     target.kill()
     (target.home / "nodes.conf").write_bytes(map_of_then)
     [written] = (target.home / "appendonlydir").glob("*.incr.aof")
