@@ -61,6 +61,7 @@ TURN_S = 0.002
 GROWTH_S = 0.025
 GO_ON_MS = 2
 _SLICE_S = 0.0005
+_AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
 _BATCH_KEYS = 16
 _GROWTH_MAX = 8.0
 _LEARN_BYTES = 4096
@@ -116,6 +117,7 @@ class Eviction:
         self._limit_bytes = 0
         self._slice_s = _SLICE_S
         self._choice: Choice | None = None
+        self._spared_until_s = 0.0
         self._goes_on = False
         self._forget_looks()
         config.on_change(directives.MAXMEMORY, self._follow_limit)
@@ -234,6 +236,8 @@ class Eviction:
             return False
         self._look(time.monotonic())
         self._is_exact = False  # the caller may free memory, so the next turn measures again before it evicts
+        if self._over_bytes > 0:  # the import that asks now fails
+            self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
         return self._over_bytes > 0
 
     def _settle(self, *, full: bool) -> None:
@@ -255,8 +259,10 @@ class Eviction:
                 self._settle(full=False)
                 return
         if self._has_imported_keys():
+            self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
             if self._over_bytes > 0:
                 self._fail_imports()
+        if time.monotonic() < self._spared_until_s:
             self._is_exact = False  # so the next turn measures again before it evicts
             self._settle(full=False)
             return

@@ -102,7 +102,7 @@ class Pull(Import):
                 await self._follow(changes)
                 await self._take_over()
             except (Failed, LinkError) as failed:
-                failure = failed
+                failure = failed.with_traceback(None)  # its frames hold the request, which may be huge
             nursery.cancel_scope.cancel()
         if failure is not None:
             raise failure
