@@ -43,7 +43,7 @@ $(VENV)/bin/python:
 BYTECODE = $(BIN)/python -m compileall -q node gossip ctl shoal
 
 # What is compiled.
-COMPILED := setup.py $(shell find node/compiled node/engine -name "*.p[yx]*" ! -name "*.pyc")
+COMPILED := setup.py $(shell find node -name "*.pyx" -o -name "*.pxd" -o -name "*.h")
 
 # Python compiles what is used of packages when it is used first, which is less than all.
 PIP_INSTALL = $(BIN)/python .ci/install --no-compile $(VERSIONS)
@@ -134,7 +134,7 @@ $(PEERS)/redis-8 $(PEERS)/valkey-9:
 check: $(VENV)/installed-for-tests
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
-	@PATH="$(BIN):$$PATH" cython-lint node/compiled node/engine
+	@PATH="$(BIN):$$PATH" cython-lint node
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 
@@ -153,7 +153,7 @@ wheel: $(VENV)/installed
 	@mkdir -p build && rm -rf build/wheel
 	@find build -path 'build/lib*' -type f ! -name '*.so' -delete  # left from builds before, and maybe gone since
 	@$(BIN)/python -m pip --quiet --disable-pip-version-check wheel --no-deps --no-build-isolation --wheel-dir build/wheel .
-	@$(BIN)/python -m zipfile --list build/wheel/*.whl | grep -q '^node/compiled/.*\.so ' \
+	@$(BIN)/python -m zipfile --list build/wheel/*.whl | grep -q '^node/engine/.*\.so ' \
 	  || { rm -rf build/wheel; echo "Nothing was compiled: install a C compiler and Python's headers"; exit 1; }
 	@mkdir -p dist && mv build/wheel/*.whl dist/ && ls dist/*.whl
 
@@ -178,4 +178,4 @@ constraints:
 	   $(NEWEST)/bin/python -m pip --disable-pip-version-check freeze --exclude-editable; } > constraints.txt
 
 clean:
-	@rm -rf $(VENV) build $(shell find node/compiled node/engine -name '*.so') *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	@rm -rf $(VENV) build $(shell find node -name '*.so') *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

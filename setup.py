@@ -1,4 +1,4 @@
-"""Compiles the engine (node/engine) and the rest of the data plane (node/compiled).
+"""Compiles the Cython modules of `node`.
 
 A module that does not compile ends the installation; a warning does not.
 
@@ -29,10 +29,7 @@ sys.path.insert(0, str(Path(__file__).parent / ".ci"))
 from translate import is_of_another_cython, is_translated, prepare, translate, used_by
 
 # The longest first, so that no core is without work at the end.
-SOURCES = sorted(
-    [*Path("node/compiled").glob("**/*.pyx"), *Path("node/engine").glob("**/*.pyx")],
-    key=lambda path: (-path.stat().st_size, path),
-)
+SOURCES = sorted(Path("node").glob("**/*.pyx"), key=lambda path: (-path.stat().st_size, path))
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
 # One level for all modules: gcc takes that of the precompiled header. .ci/effort.py lowers it by function.
 FLAGS = ["-O3", "-g0"]

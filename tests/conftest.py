@@ -154,7 +154,7 @@ def free_run(free_port: Callable[[], int]) -> Callable[[int], int]:
     """The first of so many free ports in a row."""
 
     def find(count: int) -> int:
-        from ctl.execute.ports import taken  # most tests need nothing of ctl
+        from ctl.execute.local.ports import taken  # most tests need nothing of ctl
 
         return next(port for port in iter(free_port, None) if not taken("127.0.0.1", port, count))
 
@@ -229,7 +229,7 @@ def fork_node() -> Iterator[Callable[..., ForkedNode]]:
 @pytest.fixture(scope="module")
 def ctl_forks(fork_node: Callable[..., ForkedNode]) -> Iterator[None]:
     """Nodes of ours that ctl starts in this process are forks, too."""
-    from ctl.execute import local
+    from ctl.execute.local import cluster as local
 
     with pytest.MonkeyPatch.context() as patch:
         for name, start in starts_of_ctl(fork_node).items():

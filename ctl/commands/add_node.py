@@ -14,7 +14,7 @@ from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
 from ctl.execute.inspection import inspection_of
-from ctl.execute.local_growth import next_port
+from ctl.execute.local.growth import next_port
 from ctl.execute.steps import view_of
 from ctl.plan.change import Change
 from ctl.plan.create import refuse_unless_empty

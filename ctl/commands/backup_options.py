@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import click
 
 from ctl.errors import UsageError
-from ctl.execute.backup_store import FILE_TIMEOUT_S, Store
+from ctl.execute.backup.store import FILE_TIMEOUT_S, Store
 from ctl.plan.backup_series import Keep
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])

@@ -27,7 +27,7 @@ from ctl.commands.addresses import addresses, login_in_urls
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, telling
 from ctl.execute.gather import gather
-from ctl.execute.local import LocalCluster, load, refuse_copy
+from ctl.execute.local.cluster import LocalCluster, load, refuse_copy
 from ctl.execute.tls import TlsOptions
 from ctl.render.console import say
 from ctl.snapshot import Address, ClusterSnapshot

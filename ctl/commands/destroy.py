@@ -16,8 +16,8 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.errors import CtlError
-from ctl.execute import local
-from ctl.execute.local import LocalCluster
+from ctl.execute.local import cluster as local
+from ctl.execute.local.cluster import LocalCluster
 from ctl.render import machine
 from ctl.render.console import say
 from ctl.render.words import plural

@@ -8,8 +8,8 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
-from ctl.execute.local import LocalCluster
-from ctl.execute.log_files import follow, tail
+from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.log_files import follow, tail
 from ctl.render.console import say
 from ctl.text import json_text
 

@@ -12,7 +12,7 @@ from ctl.commands.changing import Terms, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
-from ctl.execute.loads import loads_of
+from ctl.execute.slots.loads import loads_of
 from ctl.plan.change import Change
 from ctl.plan.moves import primary_named, refuse_unless_settled
 from ctl.plan.rebalance import THRESHOLD_PERCENT, plan_rebalance, shares_of

@@ -21,10 +21,10 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
-from ctl.execute.backup_files import partial_directory, read_manifest
-from ctl.execute.backup_series import is_folder_of_backups, is_here, read_all, read_record
-from ctl.execute.backup_store import Store
-from ctl.execute.restore import Into, look_at, restore
+from ctl.execute.backup.files import partial_directory, read_manifest
+from ctl.execute.backup.series import is_folder_of_backups, is_here, read_all, read_record
+from ctl.execute.backup.store import Store
+from ctl.execute.restore.run import Into, look_at, restore
 from ctl.plan.backup import BackupError
 from ctl.plan.backup_series import Taken, latest_good
 from ctl.plan.restore import Existing, Outcome, Restore

@@ -12,7 +12,7 @@ from ctl.commands.changing import Terms, change_options, propose
 from ctl.commands.common import Verb, run
 from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
-from ctl.execute.local import AUTHORITIES
+from ctl.execute.local.cluster import AUTHORITIES
 from ctl.execute.tls import bundle, refuse_unfit
 from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
 from ctl.plan.change import Change, Roster

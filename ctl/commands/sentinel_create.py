@@ -18,8 +18,8 @@ from ctl.commands.create import (
 from ctl.commands.sentinels import directory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import for_redis_cli
-from ctl.execute.local import server_command
-from ctl.execute.node_conf import Directive, parse_options, quoted
+from ctl.execute.local.cluster import server_command
+from ctl.execute.local.node_conf import Directive, parse_options, quoted
 from ctl.execute.sentinel.local import SentinelSpec, create_watched
 from ctl.render.progress import noting
 from ctl.render.sentinel import show_created

@@ -10,7 +10,7 @@ from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option
 from ctl.commands.sentinels import directory_option, local_sentinels
 from ctl.commands.stop import stop_nodes
-from ctl.execute.local import STOP_TIMEOUT_S
+from ctl.execute.local.cluster import STOP_TIMEOUT_S
 
 
 @click.command("stop", cls=Verb, example="ctl sentinel stop 26381")

@@ -21,7 +21,7 @@ from ctl.commands.common import (
     seeds_of,
 )
 from ctl.errors import UsageError
-from ctl.execute.local import LocalCluster, load, refuse_copy
+from ctl.execute.local.cluster import LocalCluster, load, refuse_copy
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.sentinel.local import watch_of
 

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, finished_cluster, json_option, run
-from ctl.execute.start import start_nodes
+from ctl.execute.local.start import start_nodes
 from ctl.render import machine
 from ctl.render.cluster import print_status
 from ctl.render.console import say, stdout

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from ctl.commands.common import run
 from ctl.execute.journal import Unfinished, at_work, journals_of, unfinished
-from ctl.execute.local import LocalCluster
+from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.unfinished import begun, left_open
 from ctl.render import machine

@@ -13,7 +13,7 @@ from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
-from ctl.execute.versions import version_of
+from ctl.execute.local.versions import version_of
 from ctl.plan.change import Change
 from ctl.plan.rolling import Program, already_running, plan_upgrade, refuse_mix, upgrade_steps
 from ctl.render.words import plural

@@ -31,7 +31,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ctl.errors import CtlError
-from ctl.execute.local import JOURNALS, LocalCluster
+from ctl.execute.local.cluster import JOURNALS, LocalCluster
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
 

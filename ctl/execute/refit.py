@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import trio
 
-from ctl.execute.backup_rdb import Entry
+from ctl.execute.backup.rdb import Entry
 from ctl.snapshot import Address
 from node.rdb.errors import RdbError
 from node.rdb.primitives import FieldExpiry

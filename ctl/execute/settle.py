@@ -27,7 +27,7 @@ from ctl.execute.gather import refused
 from ctl.execute.inspection import count_keys_in
 from ctl.execute.runner import run
 from ctl.execute.site import Site, addresses, primary_addresses
-from ctl.execute.slot_move import (
+from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
     MIGRATE_TIMEOUT_MS,
     Command,

@@ -43,7 +43,7 @@ class Rare:
 
 
 def command_for(kind: str) -> bytes:
-    """A command that shows support for `kind`, which is named as in `ctl.execute.backup_rdb`."""
+    """A command that shows support for `kind`, which is named as in `ctl.execute.backup.rdb`."""
     return b"hpexpireat" if kind == EXPIRING_FIELDS else TYPES.get(kind.rpartition(" ")[2], b"")
 
 

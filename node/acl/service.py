@@ -30,8 +30,8 @@ from node.acl.uses import Request
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.tokens import quote
-from node.clients.registry import Clients
-from node.compiled.client_lines import client_line
+from node.client.registry import Clients
+from node.client.lines import client_line
 from node.config.config import Config
 from node.config.file import COMMAND_LINE, ConfigFileError, Line
 from node.config.rewrite import read_text, replace_file
@@ -39,7 +39,7 @@ from node.config.table import ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, REQUI
 from node.observe.info import Item, Sources
 from node.observe.log import Log
 from node.registry.registry import Command, Table
-from node.session.session import Session
+from node.client.session import Session
 from node.values.glob import Matcher
 
 INTERNAL_USER = b"internal connection"

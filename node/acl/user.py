@@ -16,7 +16,7 @@ from node.acl.uses import names_databases, needed_of, uses_database
 from node.engine.rights import Patterns, Rights
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Session
+from node.client.session import Session
 
 DEFAULT = b"default"
 

@@ -9,8 +9,8 @@ from typing import Any
 from node.acl.files import AclFileError
 from node.acl.service import Acl
 from node.app.process import CannotStartError
-from node.clients.blocking import Blocking
-from node.clients.searches import Searches, Searching
+from node.dispatch.blocking import Blocking
+from node.dispatch.searches import Searches, Searching
 from node.commands import load_all, load_for_sentinels
 from node.compiled.waiting import Waiting
 from node.config.file import ConfigFileError, Line

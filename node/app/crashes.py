@@ -1,4 +1,4 @@
-"""Sets up the crash report (node/compiled/crash.pyx). Its state is the process's, so one node may do this."""
+"""Sets up the crash report (node/base/crash.pyx). Its state is the process's, so one node may do this."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ import os
 import sys
 
 from node.base.version import SHOAL_VERSION
-from node.compiled import crash, crash_commands
+from node.base import crash
+from node.dispatch import crash_commands
 from node.config.config import Config
 from node.config.table import CRASH_LOG_ENABLED, HIDE_USER_DATA_FROM_LOG
 from node.observe.log import Log
 from node.observe.redaction import WITH_SECRETS
 from node.registry.registry import Command
-from node.server.dispatcher import Dispatcher
+from node.dispatch.dispatcher import Dispatcher
 
 
 def report_crashes(config: Config, log: Log) -> None:

@@ -24,15 +24,15 @@ from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.guards import Guard, Guards
 from node.base.timers import Timer, Timers
-from node.clients.blocking import Blocking
-from node.clients.long_replies import LongReplies
-from node.clients.notifications import Notifications
-from node.clients.pubsub import PubSub
-from node.clients.pushes import Pushes
-from node.clients.registry import Clients
-from node.clients.searches import Searches
-from node.clients.tracking import Tracking
-from node.clients.transactions import Transactions
+from node.dispatch.blocking import Blocking
+from node.client.long_replies import LongReplies
+from node.dispatch.notifications import Notifications
+from node.dispatch.pubsub import PubSub
+from node.client.pushes import Pushes
+from node.client.registry import Clients
+from node.dispatch.searches import Searches
+from node.dispatch.tracking import Tracking
+from node.dispatch.transactions import Transactions
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
 from node.compiled.sockets import Sockets
@@ -73,14 +73,14 @@ from node.scripting.service import Scripting
 from node.server.containment import Containment
 from node.server.cron import Cron
 from node.server.data_plane import make_io_threads, make_plane
-from node.server.dispatcher import Dispatcher
+from node.dispatch.dispatcher import Dispatcher
 from node.server.importing import Importing
-from node.server.propagation import After
-from node.server.reactor import Reactor
+from node.dispatch.propagation import After
+from node.net.reactor import Reactor
 from node.server.server import Server
 from node.server.shutdown import Lifecycle, ShutdownError
-from node.session.call import Call
-from node.session.session import Session
+from node.client.call import Call
+from node.client.session import Session
 from node.slot_migration.cleanup import SlotCleanup
 from node.tls.contexts import Tls
 

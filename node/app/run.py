@@ -23,7 +23,7 @@ from node.persistence.aof.errors import AofError
 from node.persistence.files import InUseError
 from node.persistence.rdb import LoadError
 from node.replication.data_loss import has_lost_data
-from node.server.listen import tcp_listeners
+from node.net.listen import tcp_listeners
 from node.server.shutdown import ShutdownError
 from node.tls.contexts import TlsError
 

@@ -18,7 +18,7 @@ from node.config.file import ConfigFileError, Startup, load, parse_arguments
 from node.config.table import DAEMONIZE
 from node.observe.internal_errors import log_internal_error
 from node.observe.log import open_log
-from node.server.listen import ListenError
+from node.net.listen import ListenError
 
 USAGE = """\
 Usage: shoal-node [/path/to/node.conf] [options] [-]

@@ -15,7 +15,7 @@ from node.persistence.aof.replay import Replay, load_directory, load_directory_n
 from node.persistence.aof.service import Aof, AofDeps
 from node.persistence.aof.writer import AofWriter, WriterDeps
 from node.rdb.primitives import FieldExpiry
-from node.session.session import Gone, Session
+from node.client.session import Gone, Session
 
 if TYPE_CHECKING:
     from node.app.parts import Parts

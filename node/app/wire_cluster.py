@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from node.base.clock import Clock
-from node.clients.blocking import Blocking
+from node.dispatch.blocking import Blocking
 from node.cluster.routing import Router
 from node.cluster.service import ClusterDeps
 from node.engine.crc16 import key_slot
@@ -18,8 +18,8 @@ from node.persistence.aof.service import Aof
 from node.registry.registry import Command
 from node.registry.spec import Flag
 from node.replication.service import Replication
-from node.session.queue import Whole
-from node.session.session import Session
+from node.client.queue import Whole
+from node.client.session import Session
 
 if TYPE_CHECKING:
     from node.app.parts import Parts

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
 from node.engine.disposal import DELETED, EVICTED, EXPIRED, REPLACED, free_later
-from node.server import gates
-from node.server.dispatcher import DispatchDeps, Gate
+from node.dispatch import gates
+from node.dispatch.dispatcher import DispatchDeps, Gate
 
 if TYPE_CHECKING:
     from node.app.parts import Parts

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from node.app.parts import Parts
 from node.app.wire_aof import aof_fields, running_aof_fields
 from node.base.guards import Guard
-from node.clients.pause_info import PauseInfo
+from node.client.pause_info import PauseInfo
 from node.cluster.views import backup_info, copies_info, links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
@@ -22,7 +22,7 @@ from node.replication.info import add_replication
 
 if TYPE_CHECKING:
     from node.cluster.service import Cluster
-    from node.compiled.io_threads import IoThreads
+    from node.net.io_threads import IoThreads
     from node.slot_migration.service import Migrations
 
 

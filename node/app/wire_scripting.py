@@ -8,9 +8,9 @@ from node.app.parts import Parts
 from node.base.integers import INT64_MAX
 from node.scripting.debugger import DebuggerDeps
 from node.scripting.runs import ScriptDeps
-from node.server import gates
+from node.dispatch import gates
 from node.server.data_plane import make_calls
-from node.session.session import Session
+from node.client.session import Session
 
 _DEBUGGING = "script_debugger"  # the reason of a pause
 

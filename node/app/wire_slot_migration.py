@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from node.replication.service import Replication
-from node.session.session import Gone, Session
+from node.client.session import Gone, Session
 from node.slot_migration.feed import Feed
 from node.slot_migration.flushes import Flushes
 from node.slot_migration.jobs import Jobs

@@ -11,8 +11,8 @@ from collections.abc import Callable
 import trio
 
 from node.base.clock import Clock
-from node.compiled.timers import Timer as Timer  # re-exported
-from node.compiled.timers import Timetable
+from node.base.timetable import Timer as Timer  # re-exported
+from node.base.timetable import Timetable
 
 
 def next_second() -> float:

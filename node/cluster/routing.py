@@ -18,8 +18,8 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.queue import spans_databases
-from node.session.session import Session
+from node.client.queue import spans_databases
+from node.client.session import Session
 
 UNBOUND = b"-CLUSTERDOWN Hash slot not served\r\n"
 DOWN = b"-CLUSTERDOWN The cluster is down\r\n"

@@ -50,7 +50,7 @@ from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log as NodeLog
-from node.session.session import Session
+from node.client.session import Session
 
 T = TypeVar("T")
 

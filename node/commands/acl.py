@@ -12,15 +12,15 @@ from node.acl.selector import Selector
 from node.acl.service import Acl
 from node.acl.user import User
 from node.base.errors import CommandError
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.registry.args import integer
 from node.registry.help import help_reply
 from node.registry.registry import Command, Table
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
 from node.registry.args import bounded, integer
@@ -12,8 +12,8 @@ from node.registry.spec import ADMIN, BLOCKING, NO_ASYNC_LOADING, NOSCRIPT, comm
 from node.replication.service import Replication
 from node.resp.encode import array, error, simple
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 _ON_REPLICA = (
     b"ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just "

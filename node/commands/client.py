@@ -8,11 +8,11 @@ from __future__ import annotations
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.clients.long_replies import LongReplies
-from node.clients.registry import Clients
+from node.client.long_replies import LongReplies
+from node.client.registry import Clients
 from node.commands.client_filters import NOT_POSITIVE_ID, Asked, chosen
 from node.commands.connection import NAME_REFUSED, check_attribute
-from node.compiled.client_lines import LISTED_AT_ONCE, client_line, client_lines
+from node.client.lines import LISTED_AT_ONCE, client_line, client_lines
 from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
@@ -20,8 +20,8 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, ONE, ZERO, error
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import Block, ReplyMode, Session
+from node.client.call import Call
+from node.client.session import Block, ReplyMode, Session
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS

@@ -14,11 +14,11 @@ from typing import NamedTuple
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.clients.registry import Clients
-from node.compiled.client_lines import FLAGS, capabilities, session_flags
+from node.client.registry import Clients
+from node.client.lines import FLAGS, capabilities, session_flags
 from node.config.kinds import INT_MAX
 from node.registry.args import SYNTAX, integer
-from node.session.session import Session
+from node.client.session import Session
 
 Wanted = Callable[[Session], bool]
 Reader = Callable[["Asked", bytes, bytes], Wanted]

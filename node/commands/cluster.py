@@ -19,7 +19,7 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FAST, LOADING, STALE, command, container
 from node.resp.encode import OK, array, bulk, bulks
 from node.resp.encode import integer as number
-from node.session.call import Call
+from node.client.call import Call
 
 ANY_TIME = LOADING | STALE
 

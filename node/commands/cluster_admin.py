@@ -16,7 +16,7 @@ from node.observe.log import Log
 from node.registry.args import SYNTAX, integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, simple
-from node.session.call import Call
+from node.client.call import Call
 
 ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 BUS_PORT_OFFSET = 10_000

@@ -11,7 +11,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import ADMINISTRATION, read_ranges
 from node.registry.spec import command
 from node.resp.encode import array, bulk, integer
-from node.session.call import Call
+from node.client.call import Call
 from node.slot_migration.status import fields
 
 _UNKNOWN = b"ERR unknown argument"

@@ -13,8 +13,8 @@ from node.registry.args import SYNTAX
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, command
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import Session
+from node.client.call import Call
+from node.client.session import Session
 from node.slot_migration.orders import source_of
 from node.slot_migration.ownership import check_can_start
 from node.slot_migration.protocol import NAME_BYTES, read_ranges

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from gossip.admin import SlotAction
 from gossip.core import Core
 from node.base.errors import CommandError
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import node_argument, slot_argument
 from node.commands.waiting import deadline_ms
@@ -34,8 +34,8 @@ from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, command
 from node.replication.replicas import Replica
 from node.replication.service import Replication
 from node.resp.encode import OK
-from node.session.call import Call
-from node.session.session import Block, Session
+from node.client.call import Call
+from node.client.session import Block, Session
 
 _ACTIONS = {action.value.encode(): action for action in SlotAction}
 _BAD_ACTION = b"ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"

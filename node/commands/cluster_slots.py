@@ -18,7 +18,7 @@ from node.keyspace.disposal import Disposal
 from node.registry.args import integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, command
 from node.resp.encode import OK
-from node.session.call import Call
+from node.client.call import Call
 
 KEYS_PER_DEL = 128
 

@@ -13,16 +13,16 @@ from collections.abc import Iterator
 
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import slot_argument
-from node.compiled.slot_stats import Report
-from node.compiled.slots import Slots
+from node.observe.slot_stats import Report
+from node.engine.keyspace.slots import Slots
 from node.observe.slot_counters import SlotCounters
 from node.registry.args import SYNTAX, bounded
 from node.registry.spec import LOADING, STALE, command
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 MAX_LIMIT = 16384
 SLOTS_AT_ONCE = 64

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.observe.commandlog import CallLog, CommandLog, LoggedCall
 from node.registry.args import within
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, STALE, command, container
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 _FLAGS = ADMIN | LOADING | STALE
 _ALL_NODES = "request_policy:all_nodes"

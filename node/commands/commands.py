@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from node.base.errors import CommandError
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.registry.args import SYNTAX
 from node.registry.docs import command_info, docs_pieces, in_category, info_pieces, key_flags
 from node.registry.help import help_reply
@@ -14,8 +14,8 @@ from node.registry.registry import Command, Table
 from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 from node.values.glob import compile_glob
 
 _FLAGS = LOADING | STALE

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import chain
 
 from node.base.errors import CommandError
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.config.config import Config
 from node.config.table import ENABLE_PROTECTED_CONFIGS
 from node.keyspace.disposal import Disposal
@@ -18,9 +18,9 @@ from node.registry.help import help_reply
 from node.registry.registry import Table
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, bulk
-from node.session.call import Call
-from node.session.locality import may_use
-from node.session.session import Block
+from node.client.call import Call
+from node.client.locality import may_use
+from node.client.session import Block
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")

@@ -8,9 +8,9 @@ from node.acl.service import Acl
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION
-from node.clients.pubsub import PubSub
-from node.clients.tracking import Tracking
-from node.clients.transactions import Transactions
+from node.dispatch.pubsub import PubSub
+from node.dispatch.tracking import Tracking
+from node.dispatch.transactions import Transactions
 from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
@@ -18,8 +18,8 @@ from node.registry.args import SYNTAX, int32, integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, command
 from node.resp.encode import OK, PONG, RESP2, RESP3, Encoder, array, bulk, simple
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import ReplyMode, Session
+from node.client.call import Call
+from node.client.session import ReplyMode, Session
 
 _SESSION = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
 _CATEGORIES = ("connection",)

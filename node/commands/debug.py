@@ -14,7 +14,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.debug_faults import FAULT_SUBCOMMANDS
 from node.commands.debug_suites import SUITE_SUBCOMMANDS
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
-from node.compiled import crash
+from node.base import crash
 from node.config.config import Config
 from node.config.table import ENABLE_DEBUG_COMMAND
 from node.keyspace.database import Policy
@@ -31,8 +31,8 @@ from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, array, error, simple
 from node.scripting.service import Scripting
 from node.server.cron import Cron
-from node.session.call import Call
-from node.session.locality import may_use
+from node.client.call import Call
+from node.client.locality import may_use
 from node.values.digest import ABSENT, value_digest
 from node.values.kinds import encoding, type_name
 

@@ -10,7 +10,7 @@ from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
 from node.observe.log import Log
 from node.registry.args import within
 from node.resp.encode import OK, array, bulk
-from node.session.call import Call
+from node.client.call import Call
 
 PEERS_MAX = 4096
 _PEER = re.compile(rb"[0-9a-f]{40}|[^\s]{1,253}:[0-9]{1,5}")

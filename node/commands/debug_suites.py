@@ -19,7 +19,7 @@ from node.keyspace.sizes import deadlines_bytes, table_bytes
 from node.registry.args import NO_SUCH_KEY, SYNTAX, integer, within
 from node.resp.encode import OK, Encoder, array, bulk, error
 from node.resp.encode import integer as number
-from node.session.call import Call
+from node.client.call import Call
 from node.values.kinds import encoding
 
 _POPULATE_BATCH = 4096

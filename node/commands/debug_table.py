@@ -25,7 +25,7 @@ from node.persistence.saving import Saving
 from node.registry.help import help_reply
 from node.scripting.service import Scripting
 from node.server.cron import Cron
-from node.session.call import Call
+from node.client.call import Call
 
 
 class DebugDeps(NamedTuple):

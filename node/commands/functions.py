@@ -6,7 +6,7 @@ Source: https://redis.io/commands/?group=scripting
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.commands.scripting import declare_kill
 from node.keyspace.changes import EventClass
 from node.registry.args import syntax_error
@@ -34,8 +34,8 @@ from node.resp.encode import OK, array, bulk, bulks, integer, simple
 from node.scripting.libraries import Library
 from node.scripting.script_flags import FLAGS
 from node.scripting.service import Scripting
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 from node.values.glob import compile_glob
 
 _CATEGORIES = ("scripting",)

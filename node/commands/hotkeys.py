@@ -14,7 +14,7 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, array, bulk
 from node.resp.encode import integer as number
-from node.session.call import Call
+from node.client.call import Call
 
 KEYS_MAX = 64
 DURATION_MAX_S = 1_000_000

@@ -5,8 +5,8 @@ from __future__ import annotations
 from node.memory.keysizes import KeySizes
 from node.observe.info import Info
 from node.registry.spec import LOADING, STALE, command
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 
 @command(

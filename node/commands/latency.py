@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.clients.long_replies import LongReplies
+from node.client.long_replies import LongReplies
 from node.observe.commandstats import Timing
 from node.observe.latency import Latency
 from node.registry.help import help_reply
@@ -11,8 +11,8 @@ from node.registry.registry import Command, Table
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import array, bulk
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _TIPS = ("nondeterministic_output", "request_policy:all_nodes", "response_policy:special")

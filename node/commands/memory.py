@@ -11,7 +11,7 @@ from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, command, container
 from node.resp import encode
 from node.resp.encode import OK, bulk
-from node.session.call import Call
+from node.client.call import Call
 
 container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memory.")
 

@@ -6,13 +6,13 @@ Source: https://redis.io/commands/migrate/; the texts of errors are those of Red
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.clients.blocking import Blocking
+from node.dispatch.blocking import Blocking
 from node.key_migration.service import Moving, Order
 from node.registry.args import integer, syntax_error
 from node.registry.keyspec import Index, KeyFlag, KeySpec, Keyword, Range
 from node.registry.spec import ACCESS, DELETE, RW, WRITE, command
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 DEFAULT_TIMEOUT_MS = 1000
 _FLAGS = RW | ACCESS | DELETE

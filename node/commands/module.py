@@ -14,8 +14,8 @@ from node.modules.service import Modules
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK
-from node.session.call import Call
-from node.session.locality import may_use
+from node.client.call import Call
+from node.client.locality import may_use
 
 _DENIED = (
     b'ERR MODULE command not allowed. If the enable-module-command option is set to "local", you can run it '

@@ -6,7 +6,7 @@ from node.base.errors import CommandError
 from node.observe.monitor import Monitors
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK
-from node.session.call import Call
+from node.client.call import Call
 
 
 @command(

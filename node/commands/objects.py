@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, command, container
-from node.session.call import Call
+from node.client.call import Call
 
 container(b"OBJECT", group="generic", since="2.2.3", summary="Commands that inspect keys.")
 

@@ -8,7 +8,7 @@ from node.persistence.saving import SaveError, Saving
 from node.registry.args import SYNTAX
 from node.registry.spec import ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE, command
 from node.resp.encode import OK, integer, simple
-from node.session.call import Call
+from node.client.call import Call
 
 _IN_PROGRESS = b"ERR Background save already in progress"
 _ANOTHER_CHILD = (

@@ -1,4 +1,4 @@
-"""The commands of the group pubsub: see node.clients.pubsub.
+"""The commands of the group pubsub: see node.dispatch.pubsub.
 
 The SUBSCRIBE family answers with pushes, one per channel. They are therefore sent even when CLIENT REPLY
 suppresses replies.
@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from node.base.errors import CommandError
-from node.clients.pubsub import PubSub
+from node.dispatch.pubsub import PubSub
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag, key, keys
 from node.registry.spec import (
@@ -26,8 +26,8 @@ from node.registry.spec import (
     container,
 )
 from node.resp.encode import array, bulk, integer
-from node.session.call import Call
-from node.session.session import ReplyMode
+from node.client.call import Call
+from node.client.session import ReplyMode
 from node.values.glob import compile_glob
 
 _UNSUBSCRIBE = PUBSUB | NOSCRIPT | LOADING | STALE

@@ -26,8 +26,8 @@ from node.replication.failover import FailoverOptions
 from node.replication.info import role_reply
 from node.replication.service import Replication
 from node.resp.encode import OK
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 _FOLLOW = ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING
 _SYNC = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI

@@ -26,7 +26,7 @@ from node.registry.spec import (
 )
 from node.resp.encode import OK, ONE, ZERO, array, bulk
 from node.scripting.service import Scripting
-from node.session.call import Call
+from node.client.call import Call
 
 _CATEGORIES = ("scripting",)
 _RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS

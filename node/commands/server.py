@@ -6,7 +6,7 @@ import time
 
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, LAZYFREE_LAZY_USER_FLUSH
 from node.engine.disposal import drop_all
@@ -30,8 +30,8 @@ from node.registry.spec import (
 from node.resp.encode import OK, bulks, error
 from node.scripting.service import Scripting
 from node.server.shutdown import Lifecycle, ShutdownOptions
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 from node.values.shoal_art import draw
 
 _KEYSPACE = ("keyspace",)

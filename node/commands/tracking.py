@@ -1,4 +1,4 @@
-"""CLIENT TRACKING and related subcommands, for client-side caching: see node.clients.tracking.
+"""CLIENT TRACKING and related subcommands, for client-side caching: see node.dispatch.tracking.
 
 Source: https://redis.io/commands/client-tracking/ and its neighbours.
 """
@@ -6,14 +6,14 @@ Source: https://redis.io/commands/client-tracking/ and its neighbours.
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.clients.registry import Clients
-from node.clients.tracking import Tracking
+from node.client.registry import Clients
+from node.dispatch.tracking import Tracking
 from node.registry.args import SYNTAX, integer
 from node.registry.spec import LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
-from node.session.call import Call
-from node.session.tracked import Tracked
+from node.client.call import Call
+from node.client.tracked import Tracked
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _CONNECTION = ("connection",)

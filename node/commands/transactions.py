@@ -1,4 +1,4 @@
-"""The commands of the group transactions: see node.clients.transactions.
+"""The commands of the group transactions: see node.dispatch.transactions.
 
 Source: https://redis.io/commands/?group=transactions
 """
@@ -6,11 +6,11 @@ Source: https://redis.io/commands/?group=transactions
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.clients.transactions import Transactions
+from node.dispatch.transactions import Transactions
 from node.registry.keyspec import keys
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, command
 from node.resp.encode import OK, array
-from node.session.call import Call
+from node.client.call import Call
 
 _FLAGS = NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY
 _CATEGORIES = ("transaction",)

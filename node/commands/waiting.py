@@ -5,7 +5,7 @@ from __future__ import annotations
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.registry.args import integer
-from node.session.call import Call
+from node.client.call import Call
 
 
 def deadline_ms(call: Call, text: bytes) -> int | None:

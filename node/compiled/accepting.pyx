@@ -15,7 +15,7 @@ from libc.string cimport strerror, strlen
 from posix.unistd cimport close
 
 from node.compiled.attributes cimport add, place_of, read, write
-from node.compiled.epoll cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, epoll_ctl, epoll_event
+from node.net.epoll cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, epoll_ctl, epoll_event
 from node.compiled.places cimport READING, Py_None, at, fd_of, is_steady, is_true
 from node.compiled.plane cimport Plane
 from node.engine.numbers cimport write_integer

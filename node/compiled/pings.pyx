@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The ordinary cases of PING, ECHO and TIME."""
 
-from node.compiled.clock cimport time_of_day, timespec
+from node.base.clock cimport time_of_day, timespec
 from node.compiled.natives cimport declare
 from node.compiled.plane cimport Plane
 from node.compiled.request cimport PASS

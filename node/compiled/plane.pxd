@@ -3,12 +3,12 @@
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
-from node.compiled.counters cimport Counters
-from node.compiled.invalidation cimport Invalidation
-from node.compiled.io_threads cimport IoThreads
-from node.compiled.key_costs cimport KeyCosts
+from node.base.counters cimport Counters
+from node.dispatch.invalidation cimport Invalidation
+from node.net.io_threads cimport IoThreads
+from node.observe.key_costs cimport KeyCosts
 from node.compiled.request cimport WORDS_MAX, Request
-from node.compiled.use_clock cimport UseClock
+from node.engine.keyspace.use_clock cimport UseClock
 from node.engine.request cimport Handler as WholeHandler
 
 cdef enum:
@@ -120,7 +120,7 @@ cdef class Plane(Request):
     # Transactions
     cdef bint _is_free  # the node's state allows both reads and writes
     cdef object _units  # returns the dispatcher
-    cdef object _open_transactions  # node.clients.transactions.Transactions
+    cdef object _open_transactions  # node.dispatch.transactions.Transactions
     cdef object _multi, _exec  # the commands; None if renamed
     cdef object entrance  # see accepting.pyx
     cdef object publisher  # see pubsub.pyx

@@ -1,9 +1,9 @@
 from collections.abc import Callable
 from typing import Any
 
-from node.compiled.invalidation import Invalidation
-from node.compiled.io_threads import IoThreads
-from node.compiled.use_clock import UseClock
+from node.dispatch.invalidation import Invalidation
+from node.net.io_threads import IoThreads
+from node.engine.keyspace.use_clock import UseClock
 
 class Plane:
     def __init__(

@@ -4,8 +4,8 @@
 serving.pyx shows the path of a request. Each neighbouring file implements one step on this state.
 """
 
-from node.compiled.invalidation cimport Invalidation
-from node.compiled.io_threads cimport IoThreads
+from node.dispatch.invalidation cimport Invalidation
+from node.net.io_threads cimport IoThreads
 from node.compiled.request cimport WORDS_MAX, Request
 from node.engine.memory cimport allocate, free, is_exhausted
 from node.engine.records cimport STRING_BYTES_MAX

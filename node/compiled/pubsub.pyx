@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""PUBLISH and SPUBLISH as in `node.clients.pubsub`, for publishers that have no subscriptions."""
+"""PUBLISH and SPUBLISH as in `node.dispatch.pubsub`, for publishers that have no subscriptions."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.dict cimport PyDict_GetItem

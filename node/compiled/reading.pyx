@@ -9,12 +9,12 @@ from libc.string cimport memchr, memcpy
 
 from node.compiled.attributes cimport read
 from node.compiled.natives cimport find
-from node.compiled.openssl cimport ROOM_BYTES_MIN, SslHandle, receive
+from node.tls.openssl cimport ROOM_BYTES_MIN, SslHandle, receive
 from node.compiled.places cimport at, fd_of
 from node.compiled.plane cimport ODD, READ_BYTES, REQUEST, UNFINISHED, WORD_BYTES_MAX, Native, Plane, is_keyless
 from node.compiled.request cimport WORDS_MAX
-from node.compiled.slots cimport table_at
-from node.compiled.table cimport Table
+from node.engine.keyspace.slots cimport table_at
+from node.engine.keyspace.partition cimport Table
 from node.engine.crc16 cimport slot_of
 from node.engine.table cimport Bucket, bucket_of, hash_of, place_of as place_in, prefetch, record_at
 

@@ -1,6 +1,6 @@
 """What compiled commands see of a request and of the database: see request.pyx."""
 
-from node.compiled.slots cimport Slots
+from node.engine.keyspace.slots cimport Slots
 from node.engine.request cimport Request as Whole
 
 cdef enum:

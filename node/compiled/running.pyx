@@ -6,8 +6,8 @@ from libc.stdint cimport INT64_MIN, int64_t, uint32_t
 
 from node.compiled.attributes cimport read
 from node.compiled.binding cimport set_last
-from node.compiled.call_counts cimport CallCounts
-from node.compiled.clock cimport now_ns
+from node.registry.call_counts cimport CallCounts
+from node.base.clock cimport now_ns
 from node.compiled.gates cimport list_keys, place_keys
 from node.compiled.places cimport at
 from node.compiled.plane cimport INPUT_BYTES_MAX, Native, Plane

@@ -1,4 +1,4 @@
-from node.compiled.lua.bridge import Commands
+from node.scripting.lua.bridge import Commands
 from node.compiled.plane import Plane
 
 class Calls(Commands):

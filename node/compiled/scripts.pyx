@@ -18,9 +18,9 @@ from libc.string cimport memcpy
 from node.compiled.attributes cimport place_of, read
 from node.compiled.binding cimport bind, set_time
 from node.compiled.gates cimport given_keys, may, place_keys
-from node.compiled.lua.api cimport State, lua
-from node.compiled.lua.bridge cimport NO_LIBRARY, Bridge, Commands, Job
-from node.compiled.lua.replies cimport argument_at
+from node.scripting.lua.api cimport State, lua
+from node.scripting.lua.bridge cimport NO_LIBRARY, Bridge, Commands, Job
+from node.scripting.lua.replies cimport argument_at
 from node.compiled.natives cimport declare, find
 from node.compiled.places cimport Py_True
 from node.compiled.plane cimport Native, Plane, takes

@@ -7,7 +7,7 @@ from libc.errno cimport EAGAIN, EINTR, errno
 from libc.string cimport memcpy, memset, strerror
 
 from node.compiled.attributes cimport read, write
-from node.compiled.openssl cimport SslHandle, send_all
+from node.tls.openssl cimport SslHandle, send_all
 from node.compiled.places cimport Py_None, acts_when_sent, at, fd_of, is_a, is_steady, is_true
 from node.compiled.plane cimport LENT_MAX, Plane
 from node.compiled.threaded cimport send_by_thread
@@ -29,7 +29,7 @@ cdef extern from "<sys/socket.h>" nogil:
 
 cdef enum:
     LONG_BYTES = 16384  # replies of this size are sent at once instead of copied
-    LONG_MESSAGE_BYTES = 16384  # as in node.server.connection
+    LONG_MESSAGE_BYTES = 16384  # as in node.net.connection
 
 
 cdef int collect(Plane plane, object connection) except -1:

@@ -7,8 +7,8 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 from libc.string cimport strerror
 
-from node.compiled.clock cimport now_ns
-from node.compiled.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, Note
+from node.base.clock cimport now_ns
+from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, Note
 from node.compiled.places cimport READING, at, is_a, is_true
 from node.compiled.plane cimport Plane
 from node.compiled.sending cimport flush

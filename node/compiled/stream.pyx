@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
 
 from node.compiled.binding cimport bind
-from node.compiled.clock cimport now_ns
+from node.base.clock cimport now_ns
 from node.compiled.natives cimport find
 from node.compiled.places cimport at, is_a
 from node.compiled.plane cimport PARTIAL_BYTES_MAX, READ_BYTES, REQUEST, UNFINISHED, Native, Plane, takes

@@ -6,7 +6,7 @@ that other Python commands need.
 """
 
 from node.compiled.accepting cimport Entrance
-from node.compiled.info cimport write_text
+from node.observe.info_text cimport write_text
 from node.compiled.natives cimport declare
 from node.compiled.plane cimport Plane
 from node.compiled.reading cimport words_of
@@ -14,7 +14,7 @@ from node.compiled.request cimport PASS
 from node.compiled.sessions cimport begin_in_python, run
 from node.engine.buffer cimport Buffer
 
-from node.compiled.client_lines import LISTED_AT_ONCE
+from node.client.lines import LISTED_AT_ONCE
 
 _NAMES = (
     b"CLIENT|INFO", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES", b"CLUSTER|SHARDS",
@@ -45,7 +45,7 @@ cdef int info(Plane plane) except -2:
     return plane.reply(b"\r\n", 2)
 
 
-# A long reply may block the client (`node.clients.long_replies`), which only the dispatcher can do.
+# A long reply may block the client (`node.client.long_replies`), which only the dispatcher can do.
 
 
 cdef int client_list(Plane plane) except -2:

@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.list cimport PyList_GET_SIZE
 
 from node.compiled.attributes cimport read, write
-from node.compiled.openssl cimport SslHandle
+from node.tls.openssl cimport SslHandle
 from node.compiled.places cimport Py_None, acts_when_sent, at, fd_of, is_steady, is_true
 from node.compiled.plane cimport Plane
 

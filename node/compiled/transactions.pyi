@@ -1,8 +1,8 @@
 from collections.abc import Callable
 
-from node.clients.transactions import Transactions
+from node.dispatch.transactions import Transactions
 from node.compiled.plane import Plane
-from node.session.session import Session
+from node.client.session import Session
 
 def install(
     plane: Plane,

@@ -2,7 +2,7 @@
 """Transactions of compiled commands for keys served here.
 
 A transaction that arrives complete, as in a pipeline, runs as one unit without a queue. If the client waits
-for replies before EXEC, its requests go into the session's `node.session.queue.Queue`. The dispatcher uses
+for replies before EXEC, its requests go into the session's `node.client.queue.Queue`. The dispatcher uses
 the same queue, so Python can add unusual requests and take over at any point. EXEC runs the queue here if all
 its requests are still ordinary. Within the unit, Python runs requests whose handler returns PASS, and most
 requests without keys.
@@ -15,7 +15,7 @@ from libc.stdint cimport int64_t
 
 from node.compiled.attributes cimport place_of, read
 from node.compiled.binding cimport bind, set_last, set_time
-from node.compiled.clock cimport now_ns
+from node.base.clock cimport now_ns
 from node.compiled.gates cimport allows, may, place_keys
 from node.compiled.natives cimport declare, find, is_named
 from node.compiled.places cimport Py_None, Py_True, at as known, is_a
@@ -261,7 +261,7 @@ cdef bint _may_all_run(Plane plane, size_t end) except -1:
 
 
 def install(Plane plane, units, transactions, type session):
-    """`units` returns the dispatcher, which is created later: see node.session.queue."""
+    """`units` returns the dispatcher, which is created later: see node.client.queue."""
     plane._open_transactions = transactions
     at.only_queues = place_of(session, "only_queues")
     at.queue = place_of(session, "queue")

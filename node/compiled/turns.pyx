@@ -2,7 +2,7 @@
 """Turns of the reactor in which Python has nothing to do.
 
 Most turns serve only a few sockets, and in Python the overhead of a turn exceeds the time of its commands. So
-after a turn of `node.server.reactor`, further turns run here as long as they produce nothing but replies. As
+after a turn of `node.net.reactor`, further turns run here as long as they produce nothing but replies. As
 soon as there is more to do (a command ran in Python, a change must be propagated), the reactor settles it.
 
 Waiting for the next request in trio would also take longer than serving it. So when idle, this module waits
@@ -17,8 +17,8 @@ trio's next deadline, which `begin` may postpone by doing the work itself.
 cimport cython
 from libc.stdint cimport int64_t
 
-from node.compiled.clock cimport now_ns, time_of_day, timespec
-from node.compiled.epoll cimport epoll_event, epoll_wait
+from node.base.clock cimport now_ns, time_of_day, timespec
+from node.net.epoll cimport epoll_event, epoll_wait
 from node.compiled.plane cimport Plane
 from node.compiled.sending cimport flush
 from node.compiled.sockets cimport Sockets, serve_source

@@ -2,9 +2,9 @@
 
 from libc.stdint cimport int64_t
 
-from node.compiled.blocks cimport Block
+from node.client.blocks cimport Block
 from node.compiled.plane cimport Native, Plane
-from node.compiled.timers cimport Timer, Timetable
+from node.base.timetable cimport Timer, Timetable
 from node.engine.command cimport Whole
 
 

@@ -1,7 +1,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from node.compiled.blocks import Block
+from node.client.blocks import Block
 from node.compiled.plane import Plane
 
 class Waiter(Block):

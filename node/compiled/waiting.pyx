@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Clients blocked on keys: their queues, and how they are served. `node.clients.blocking` has the rules.
+"""Clients blocked on keys: their queues, and how they are served. `node.dispatch.blocking` has the rules.
 
 This is the hot path of job workers: each of their requests blocks, and each job serves one. So an ordinary
 client blocks here, right after its handler found nothing (`begin_wait`), and is answered right after the
@@ -22,9 +22,9 @@ from node.compiled.places cimport Py_None, at, is_steady, is_true
 from node.compiled.plane cimport Native, Plane
 from node.compiled.propagation cimport feed_sinks, in_one, propagate_input
 from node.compiled.reading cimport words_of
-from node.compiled.timers cimport Timer
+from node.base.timetable cimport Timer
 from node.engine.command cimport called, changes_in, retold_in, run_words
-from node.engine.keyspace cimport Keyspace
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport NOT_RETOLD, Request
 
 from node.base.errors import CommandError
@@ -105,7 +105,7 @@ cdef class Place:
 
 
 cdef class Queues:
-    """All waiters. The compiled part of `node.clients.blocking.Blocking`."""
+    """All waiters. The compiled part of `node.dispatch.blocking.Blocking`."""
 
     def __init__(self, clock, clients, timers, pushes, changes, list watchers not None, apply, refusal, on_served, has):
         """`watchers` is the list of server/propagation.py; we are in it only while a client is blocked.

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from node.base.errors import CommandError
-from node.compiled.info import Item
+from node.observe.info_text import Item
 from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten

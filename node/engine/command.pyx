@@ -9,7 +9,7 @@ declares such a command (node.registry.spec). It is called like any other: `run(
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 
-from node.engine.keyspace cimport Keyspace
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport NOT_RETOLD
 
 from node.base.errors import CommandError

@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.buffer cimport Buffer
-from node.engine.keyspace cimport Keyspace
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.numbers cimport write_integer
 from node.engine.rights cimport Rights
 from node.engine.table cimport Table

@@ -18,10 +18,10 @@ from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, strcmp, strlen
 
-from node.compiled.deadlines cimport take_deadline
-from node.compiled.key_deadlines cimport add_key_deadline, drop_key_deadline
-from node.compiled.slots cimport table_at
-from node.compiled.table cimport Table as Partition
+from node.engine.keyspace.field_expiry cimport take_deadline
+from node.engine.keyspace.key_expiry cimport add_key_deadline, drop_key_deadline
+from node.engine.keyspace.slots cimport table_at
+from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.buffer cimport append, clear, close, reserve as reserve_in
 from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double

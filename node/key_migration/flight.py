@@ -16,13 +16,13 @@ from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from node.base.guards import Guard, Guards
-from node.clients.registry import POSTPONED, Clients
+from node.client.registry import POSTPONED, Clients
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass
 from node.registry.keyspec import KeyFlag
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Block, Session
+from node.client.session import Block, Session
 
 DatabaseKey = tuple[int, bytes]
 """Database index and key."""

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import trio
 
 from node.base.steps import at_once
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.engine.keys.restoring import PAYLOAD_BYTES_AT_ONCE
@@ -22,8 +22,8 @@ from node.key_migration.slicing import in_slices
 from node.rdb.errors import RdbError
 from node.rdb.slices import load_slices, portable_slices
 from node.rdb.value import Value, load_payload
-from node.session.call import Call
-from node.session.session import Block, Session
+from node.client.call import Call
+from node.client.session import Block, Session
 from node.values.limits import Limits
 
 BLOCKED_KIND = b"restore"

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.clients.blocking import Blocking
+from node.dispatch.blocking import Blocking
 from node.engine.files.reading import NO_MEMORY
 from node.engine.keys.restoring import restore_with, told_use
 from node.key_migration.loads import Loaded, Loads
 from node.observe.access import Accesses
 from node.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
 from node.registry.registry import Command
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 
 
 class Restoring:

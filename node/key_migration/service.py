@@ -22,7 +22,7 @@ import trio
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.timers import next_second
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.engine.crc16 import key_slot
 from node.engine.disposal import UNLINKED
 from node.engine.streams.object import Stream
@@ -36,8 +36,8 @@ from node.rdb.slices import dump_slices
 from node.resp.client import Reply, ReplyError, encode_command
 from node.resp.encode import OK, error
 from node.resp.stream import ConnectError
-from node.session.call import Call
-from node.session.session import Block, Session
+from node.client.call import Call
+from node.client.session import Block, Session
 
 BATCH_KEYS = 256
 BATCH_BYTES = 256 * 1024

@@ -1,7 +1,7 @@
 """A database: keys and values by hash slot, and deadlines.
 
 Partitioning by slot makes counting, listing, scanning, sampling, migrating and snapshotting a slot cheap. A
-partition is created when its slot gets its first key. It is a table of records (`node.compiled.table`) that
+partition is created when its slot gets its first key. It is a table of records (`node.engine.keyspace.partition`) that
 the engine reads and changes. Python code sees its strings as `bytes`, or as `int` if they are an integer in
 canonical form, and all other values as engine objects. Every method here treats an expired key as gone: a
 primary removes it at once and records that, while a replica only hides it, because its primary decides.
@@ -18,15 +18,15 @@ from itertools import chain, islice
 from typing import Any
 
 from gossip.slots import SLOT_COUNT, SlotSet
-from node.compiled.deadlines import Deadlines
-from node.compiled.key_deadlines import KeyDeadlines
-from node.compiled.slots import Slots
-from node.compiled.table import Table
-from node.compiled.use_clock import UseClock
+from node.engine.keyspace.field_expiry import Deadlines
+from node.engine.keyspace.key_expiry import KeyDeadlines
+from node.engine.keyspace.slots import Slots
+from node.engine.keyspace.partition import Table
+from node.engine.keyspace.use_clock import UseClock
 from node.engine.crc16 import key_slot
 from node.engine.disposal import EXPIRED
 from node.engine.hashes.object import Hash, take_due
-from node.engine.keyspace import Keyspace
+from node.engine.keyspace.database import Keyspace
 from node.keyspace.changes import Changes
 from node.values.limits import DEFAULT
 
@@ -236,7 +236,7 @@ class Database(Keyspace):
     # Key usage, for LRU and LFU
 
     def note_of(self, key: bytes, slot: int) -> int:
-        """The key's usage note (`node.compiled.use_clock`); 0 if it has none."""
+        """The key's usage note (`node.engine.keyspace.use_clock`); 0 if it has none."""
         partition = self.slots[slot]
         return 0 if partition is None else partition.note_of(key)
 

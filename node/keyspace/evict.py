@@ -16,7 +16,7 @@ Keys are sampled from random slots, since each slot's table is small. Under a vo
 on until enough keys have a deadline. If too few keys have one, or most slots are empty, a single pass over
 all candidates collects a batch, at even steps from a random offset. The batch is then used up key by key.
 
-If sampling among all keys finds candidates, `node.compiled.victims` ranks and removes them without creating a
+If sampling among all keys finds candidates, `node.engine.keyspace.victims` ranks and removes them without creating a
 Python object per key (`remove_records`). All other cases are handled here, key by key (`next`).
 
 Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
@@ -30,8 +30,8 @@ from collections.abc import Callable
 from itertools import islice
 from typing import NamedTuple
 
-from node.compiled.use_clock import UseClock
-from node.compiled.victims import Pool
+from node.engine.keyspace.use_clock import UseClock
+from node.engine.keyspace.victims import Pool
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database
 

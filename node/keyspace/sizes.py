@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 
-from node.compiled.table import Table
+from node.engine.keyspace.partition import Table
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, Value
 

@@ -16,7 +16,7 @@ from node.config.config import Config
 from node.config.table import MAXMEMORY, MAXMEMORY_CLIENTS
 from node.observe.log import Log
 from node.observe.stats import Stats
-from node.session.session import Session
+from node.client.session import Session
 
 
 class ClientEviction:

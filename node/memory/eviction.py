@@ -50,7 +50,7 @@ from node.observe.memory import MemoryWatch
 from node.observe.stats import Stats
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Session
+from node.client.session import Session
 
 OOM = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n"
 

@@ -16,12 +16,12 @@ from collections.abc import Callable, Iterator
 
 from node.base.clock import Clock
 from node.base.timers import Timers
-from node.clients.long_replies import SLICE_S
-from node.clients.registry import POSTPONED, Clients
-from node.compiled.key_sizes import Census
+from node.client.long_replies import SLICE_S
+from node.client.registry import POSTPONED, Clients
+from node.memory.size_counts import Census
 from node.keyspace.database import Database
 from node.observe.info import Fields
-from node.session.session import Block, Session
+from node.client.session import Block, Session
 
 _PART_KEYS = 512
 _NAMES = {

@@ -17,7 +17,7 @@ from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
 from node.modules.values import BY_TYPE_NAME, Hash
 from node.modules.writes import WRITES
-from node.session.call import Call
+from node.client.call import Call
 from node.values.strings import as_bytes
 
 
@@ -175,7 +175,7 @@ def _check_slot(key: bytes, slot: int) -> None:
 
 
 class ModuleCall:
-    """The context of a module's running command; it has all attributes of `node.session.call.Call`."""
+    """The context of a module's running command; it has all attributes of `node.client.call.Call`."""
 
     def __init__(self, call: Call) -> None:
         self._call = call

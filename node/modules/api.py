@@ -37,7 +37,7 @@ from node.registry.spec import (
 )
 from node.resp.encode import EMPTY_ARRAY, OK, ONE, ZERO, array, bulk, bulks, simple
 from node.resp.encode import integer as number
-from node.session.session import Block
+from node.client.session import Block
 
 __all__ = [
     "ACCESS",

@@ -27,8 +27,8 @@ from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy, Value
 from node.modules.writes import WRITES
 from node.registry.spec import DECLARED
-from node.session.call import Call
-from node.session.session import Gone, Session
+from node.client.call import Call
+from node.client.session import Gone, Session
 from node.values.limits import DEFAULT, Limits
 
 _KEY = b"value"

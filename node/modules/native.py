@@ -1,6 +1,6 @@
 """Lets a module's command call the server's commands.
 
-All calls from one handler form a unit (`node.session.queue.Units`): other clients see all of it or nothing.
+All calls from one handler form a unit (`node.client.queue.Units`): other clients see all of it or nothing.
 These calls are propagated to replicas and the AOF between MULTI and EXEC, instead of the module's command. So
 replicas do not need the module, and results that depend on a clock or on chance are the same everywhere.
 """
@@ -19,8 +19,8 @@ from node.modules.writes import WRITES, MisuseError
 from node.registry.registry import Command, Table
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
-from node.session.call import Call
-from node.session.queue import Units
+from node.client.call import Call
+from node.client.queue import Units
 
 
 class Commands:

@@ -24,7 +24,7 @@ from typing import Any
 
 from node.base.errors import CommandError
 from node.base.tokens import quote
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.config.config import Config
 from node.modules.access import ModuleCall
 from node.modules.loader import ModuleError, Source, check, described, hung_together, others_code, read
@@ -36,8 +36,8 @@ from node.registry.registry import Command, Runner, Table
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import Encoder, array, bulk, bulks, error
 from node.resp.encode import integer as number
-from node.session.queue import Units
-from node.session.session import Block, Session
+from node.client.queue import Units
+from node.client.session import Block, Session
 
 _API = 1
 _PLAIN = re.compile(rb"[A-Za-z0-9_./:=,+-]+")

@@ -8,7 +8,7 @@ itself for the commands that have one (`Command.noting`).
 Under an LRM policy (least recently modified) only changes count as use, and OBJECT IDLETIME is the time since
 the last one. No command is wrapped then: a watcher of changes does the recording.
 
-`node.compiled.use_clock` defines the format of a usage note, which is stored in the key's record.
+`node.engine.keyspace.use_clock` defines the format of a usage note, which is stored in the key's record.
 
 Source: https://redis.io/docs/reference/eviction/.
 """
@@ -19,14 +19,14 @@ from collections.abc import Callable
 from functools import partial
 
 from node.base.clock import Clock
-from node.compiled.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
+from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass
 from node.keyspace.database import Database
 from node.registry.registry import Command, Runner, Table
-from node.session.call import Call
+from node.client.call import Call
 
 _NO_USE = frozenset(
     (

@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from node.base.clock import Clock
-from node.compiled.client_lines import count_seen, not_at_rest
-from node.session.session import Session
+from node.client.lines import count_seen, not_at_rest
+from node.client.session import Session
 
 ASKED_AT_ONCE = 256
 STEP_CLIENTS = 2048

@@ -19,10 +19,10 @@ from node.config.table import COMMANDLOG_REPLY_LARGER_THAN, COMMANDLOG_REQUEST_L
 from node.observe.commandstats import Timing
 from node.registry.registry import Command
 from node.resp.request import wire_length
-from node.session.session import Session
+from node.client.session import Session
 
 if TYPE_CHECKING:
-    from node.compiled.key_costs import KeyCosts
+    from node.observe.key_costs import KeyCosts
 
 LONG_REQUEST_BYTES = 1 << 20
 """A single chunk of client input is always shorter than this."""

@@ -22,7 +22,7 @@ from node.observe.info import Of, Sources
 from node.observe.redaction import redacted
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Session
+from node.client.session import Session
 
 
 class LoggedCall(NamedTuple):

@@ -11,7 +11,7 @@ pipeline.
 Only an individually timed call can be reported as slow. If a threshold (slowlog-log-slower-than,
 latency-monitor-threshold) is below `RUNS_FROM_NS`, all calls are timed individually and pay for it.
 
-`node.compiled.call_counts` holds the histograms.
+`node.registry.call_counts` holds the histograms.
 
 Source: https://redis.io/commands/info/, https://redis.io/commands/latency-histogram/
 """
@@ -24,7 +24,7 @@ from node.config import table as directives
 from node.config.config import Config
 from node.observe.info import Fields
 from node.registry.registry import Command, Table
-from node.session.session import Session
+from node.client.session import Session
 
 RUNS_FROM_NS = 1_000_000
 _NEVER_NS = 1 << 62

@@ -1,6 +1,6 @@
 """HOTKEYS: finds the keys that cost the node most time and network traffic while tracking is on.
 
-`node.observe.closer_look` reports each call's cost to `node.compiled.key_costs`, which accumulates it.
+`node.observe.closer_look` reports each call's cost to `node.observe.key_costs`, which accumulates it.
 Nothing is reported while tracking is off. The results are kept until they are reset or tracking starts again.
 
 Source: https://redis.io/commands/hotkeys-start/, https://redis.io/commands/hotkeys-get/
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.timers import Timer, Timers
-from node.compiled.key_costs import KeyCosts
+from node.observe.key_costs import KeyCosts
 from node.observe.closer_look import CloserLook
 from node.observe.info import Fields
 

@@ -3,7 +3,7 @@
 A service contributes to a section with `add`; contributions to one section appear one after another. Sections
 appear in Redis's order, followed by any others.
 
-Clients and scrapers poll INFO constantly, so compiled code builds the text (`node.compiled.info`). A field
+Clients and scrapers poll INFO constantly, so compiled code builds the text (`node.observe.info_text`). A field
 that is always present is declared once, with its name and the source of its value. That takes one line in the
 service that owns it:
 
@@ -20,10 +20,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from node.compiled import info as compiled
-from node.compiled.info import Item as Item
-from node.compiled.info import Of as Of
-from node.compiled.info import Size as Size
+from node.observe import info_text as compiled
+from node.observe.info_text import Item as Item
+from node.observe.info_text import Of as Of
+from node.observe.info_text import Size as Size
 
 Sources = Mapping[str, object]
 """A section's fixed fields and the sources of their values. A field whose value is None is left out."""

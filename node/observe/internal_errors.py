@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 from node.observe.log import Log
 from node.observe.stats import Stats
-from node.session.session import Session
+from node.client.session import Session
 
 REPORTS_VARIABLE = "SHOAL_ERROR_REPORTS"
 

@@ -19,7 +19,7 @@ from node.config.config import Config
 from node.config.table import LATENCY_MONITOR_THRESHOLD, SLOWLOG_LOG_SLOWER_THAN
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Session
+from node.client.session import Session
 
 SPIKES_MAX = 160
 _SLOWLOG_SEES_US = 100_000

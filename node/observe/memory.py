@@ -5,7 +5,7 @@ freed memory, so a server that evicted until its pages were returned would empty
 therefore what has been allocated and not freed, from three sources:
 
 - Records of keys: the engine's own allocator counts them (`node.engine.memory`).
-- Larger blocks of the engine and of Python (`node.compiled.python_heap`), from the C library: a running sum.
+- Larger blocks of the engine and of Python (`node.observe.python_heap`), from the C library: a running sum.
   The library's own statistics walk every free chunk, which takes milliseconds in a fragmented heap.
 - Python's objects of up to 512 bytes: its allocator reports totals only to a C stream, so we give it one in
   memory. It visits each of its pools (16 KB), which takes about a tenth of a millisecond and does not grow
@@ -26,7 +26,7 @@ from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import NamedTuple
 
-from node.compiled.python_heap import count_python_heap
+from node.observe.python_heap import count_python_heap
 from node.engine import memory
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")

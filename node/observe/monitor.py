@@ -16,7 +16,7 @@ from node.base.tokens import quote
 from node.observe.redaction import redacted
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Session
+from node.client.session import Session
 
 
 class Monitors:

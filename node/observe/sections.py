@@ -13,8 +13,8 @@ from functools import cache, lru_cache
 from typing import NamedTuple
 
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
-from node.compiled import cpu_times
-from node.compiled.totals import Totals
+from node.observe import cpu_times
+from node.observe.totals import Totals
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.database import Database
@@ -26,7 +26,7 @@ from node.observe.info import Fields, Info, Of, Size, Sources
 from node.observe.memory import MemoryWatch, Usage, human, total_bytes
 from node.observe.stats import Stats
 from node.registry.registry import Table
-from node.session.session import Session
+from node.client.session import Session
 
 _DAY_S = 86400
 _SYSTEM = os.uname()
@@ -46,7 +46,7 @@ _PLATFORM = {
     "arch_bits": 64 if sys.maxsize > 2**32 else 32,
     "monotonic_clock": "POSIX clock_gettime",
     "multiplexing_api": "epoll",
-    "atomicvar_api": "atomic-builtin",  # used by the I/O threads: node.compiled.io_threads
+    "atomicvar_api": "atomic-builtin",  # used by the I/O threads: node.net.io_threads
     "python_version": platform.python_version(),
     **({} if _COMPILER is None else {"gcc_version": _COMPILER[1]}),
 }

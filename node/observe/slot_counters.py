@@ -17,7 +17,7 @@ from gossip.slots import SLOT_COUNT
 from node.engine.crc16 import key_slot
 from node.registry.registry import Command
 from node.resp.request import wire_length
-from node.session.session import Session
+from node.client.session import Session
 
 Run = Callable[[Session, Command, list[bytes]], bytes | None]
 """Runs a command that has passed the gates; returns None if the reply comes later."""

@@ -6,7 +6,7 @@ import time
 from collections import Counter, deque
 from itertools import repeat
 
-from node.compiled.counters import Counters
+from node.base.counters import Counters
 
 SAMPLE_S = 0.1
 SAMPLES = 16

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from node.base.plurals import plural
-from node.compiled.rdb_loader import adopt_keys
+from node.rdb.key_loader import adopt_keys
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database
 from node.observe.access import Accesses

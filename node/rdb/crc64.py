@@ -6,6 +6,6 @@ the checksum of `a + b` is `crc64(b, crc64(a))`, and a stream can be checksummed
 
 from __future__ import annotations
 
-from node.compiled.crc64 import crc64
+from node.engine.files.crc64 import crc64
 
 __all__ = ["crc64"]

@@ -5,7 +5,7 @@ byte starts a copy from the output so far. Its high three bits are the length mi
 length byte follows). Its low five bits and the token's last byte are the distance minus one, at most 8192
 back. A copy may overlap its own output, so distance 1 repeats a byte.
 
-`node/compiled/lzf.pyx` does the compressing and decompressing. This module diagnoses the data that the
+`node/engine/files/lzf.pyx` does the compressing and decompressing. This module diagnoses the data that the
 compiled code rejects.
 
 Source: the LZF format as Redis writes it in RDB strings.
@@ -13,7 +13,7 @@ Source: the LZF format as Redis writes it in RDB strings.
 
 from __future__ import annotations
 
-from node.compiled import lzf as compiled
+from node.engine.files import lzf as compiled
 from node.rdb.errors import RdbError
 
 # A three-byte token expands to at most 264 bytes, so no input byte yields more than this.

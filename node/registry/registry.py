@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from node.compiled.call_counts import CallCounts, those_called
+from node.registry.call_counts import CallCounts, those_called
 from node.registry.keyspec import Index, KeyFlag, KeyNum, KeySpec, Keyword, Range, find_keys, legacy_range
 from node.registry.spec import CommandSpec, Flag
 

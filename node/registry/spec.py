@@ -123,7 +123,7 @@ class CommandSpec:
     waits: bool = False  # whether the handler may return a Block though the flags do not say so
     module: str = ""  # the module that declares it; empty for built-in commands
     takes: bytes = (
-        b""  # for an engine command that blocks on keys: what it takes from them, see node.clients.blocking
+        b""  # for an engine command that blocks on keys: what it takes from them, see node.dispatch.blocking
     )
 
     @property

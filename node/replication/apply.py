@@ -31,7 +31,7 @@ from node.registry.registry import Command, Table
 from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
 from node.resp.request import Request, RequestParser, wire_length
-from node.session.session import Session
+from node.client.session import Session
 
 SLICE_S = 0.002
 _REQUESTS_BETWEEN_LOOKS = 16

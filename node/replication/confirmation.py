@@ -35,8 +35,8 @@ from node.replication.acks import Acks
 from node.replication.replicas import Replicas
 from node.replication.stream import Stream
 from node.resp.encode import error
-from node.session.held import HeldReplies
-from node.session.session import ReplyMode, Session
+from node.client.held import HeldReplies
+from node.client.session import ReplyMode, Session
 
 LATE_MS = 20
 """A time-out noticed later than this is not a replica's fault: we stalled, and its ACK may be unread."""

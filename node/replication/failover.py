@@ -25,7 +25,7 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.base.timers import Timer, Timers
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log

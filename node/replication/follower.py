@@ -60,7 +60,7 @@ from node.resp.stream import (
     TlsClient,
     connect,
 )
-from node.session.session import Session, Transport
+from node.client.session import Session, Transport
 
 CONNECT_TIMEOUT_S = 5.0
 MAY_NOT_ACK_S = 0.1  # delay before `may_acknowledge` is checked again

@@ -30,7 +30,7 @@ from node.replication.confirmation import Confirmation
 from node.replication.replicas import Replica, Replicas, State
 from node.replication.stream import Stream
 from node.replication.transfer import Transfer
-from node.session.session import Session
+from node.client.session import Session
 
 _PING = [b"PING"]
 _GETACK = [b"REPLCONF", b"GETACK", b"*"]

@@ -17,7 +17,7 @@ import trio
 
 from node.config.special import BufferLimit
 from node.rdb.primitives import FieldExpiry
-from node.session.session import Session
+from node.client.session import Session
 
 REPLICA_VERSION = (9, 0, 0)
 """The Valkey version that Shoal announces to its primary: the first that reads hashes with field deadlines.

@@ -18,7 +18,7 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.guards import Guard, Guards
 from node.base.timers import Timers, next_second
-from node.clients.registry import POSTPONED, Clients
+from node.client.registry import POSTPONED, Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
@@ -34,8 +34,8 @@ from node.replication.primary import Primary
 from node.replication.replicas import Replica, State
 from node.replication.stream import Stream
 from node.resp.encode import error, integer
-from node.session.call import Call
-from node.session.session import Block, Session, Transport
+from node.client.call import Call
+from node.client.session import Block, Session, Transport
 
 UNBLOCKED = error(
     b"UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
@@ -46,7 +46,7 @@ Task = Callable[[], Awaitable[None]]
 
 
 class Replication:
-    """One per node. `sinks` is the list from `node.server.propagation`. `expected_replicas` returns how many
+    """One per node. `sinks` is the list from `node.dispatch.propagation`. `expected_replicas` returns how many
     replicas this node should have, or None if unknown. `may_cut` returns whether a snapshot may be taken now.
 
     Services register callbacks in `on_role_change`, `on_link_session` (a new session represents the primary)

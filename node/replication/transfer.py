@@ -20,7 +20,7 @@ import trio
 from node.observe.log import Log
 from node.persistence.snapshot import PIECE_BYTES, SnapshotChild, SnapshotError, Snapshots, StreamPosition
 from node.replication.replicas import Replica
-from node.session.session import Session
+from node.client.session import Session
 
 
 class Side(Protocol):

@@ -35,7 +35,7 @@ from node.scripting.runs import Run, Runs
 from node.scripting.script_flags import shebang
 from node.scripting.scripts import sha1hex
 from node.scripting.stepping import Stepping
-from node.session.session import Session
+from node.client.session import Session
 
 CHILDREN_MAX = 8
 _WAITING_MAX = 64  # requests that a client may pipeline

@@ -24,8 +24,8 @@ from lupa import lua51
 
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION
-from node.compiled.lua import api
-from node.compiled.lua.bridge import Bridge, Commands
+from node.scripting.lua import api
+from node.scripting.lua.bridge import Bridge, Commands
 
 MEMORY_LIMIT_BYTES = 256 * 1024 * 1024
 _ROOM_BYTES = MEMORY_LIMIT_BYTES - 1024 * 1024  # the limit for values passed in; the rest is for Lua itself

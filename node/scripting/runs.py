@@ -1,7 +1,7 @@
 """The running script: what it may do, what it has done, and whether it must end.
 
 A node runs one script at a time, on behalf of one session. Its commands form a unit
-(`node.session.queue.Units`): other clients see all of it or nothing, and replicas get its effects, never the
+(`node.client.queue.Units`): other clients see all of it or nothing, and replicas get its effects, never the
 script. While it runs, the script may change the session's database and protocol; both are restored after.
 
 A script that runs for longer than busy-reply-threshold is *slow*. From then on `tick` periodically serves
@@ -36,8 +36,8 @@ from node.registry.registry import Command, Table
 from node.registry.spec import Flag
 from node.resp.encode import RESP2, RESP3, Encoder, error
 from node.scripting.script_flags import ScriptFlag
-from node.session.queue import Units
-from node.session.session import Block, Session
+from node.client.queue import Units
+from node.client.session import Block, Session
 
 if TYPE_CHECKING:
     from node.compiled.scripts import Calls

@@ -11,7 +11,7 @@ from functools import lru_cache
 
 from node.base.errors import CommandError
 from node.base.guards import Guards
-from node.compiled.lua.bridge import Commands
+from node.scripting.lua.bridge import Commands
 from node.config.config import Config
 from node.observe.info import Fields, Of, Sources
 from node.observe.log import Log
@@ -33,7 +33,7 @@ from node.scripting.runs import Run, Runs, ScriptDeps
 from node.scripting.script_flags import ScriptFlag, library_header, parse_flags, shebang
 from node.scripting.scripts import Script, Scripts, sha1hex
 from node.scripting.stepping import Stepping
-from node.session.session import Session
+from node.client.session import Session
 
 _ERROR = ord("-")
 NO_MEMORY = b"ERR There is not enough memory in Lua for this script"

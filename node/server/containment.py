@@ -20,8 +20,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from node.clients.pushes import Pushes
-from node.clients.registry import INTERNAL_ERROR, Clients
+from node.client.pushes import Pushes
+from node.client.registry import INTERNAL_ERROR, Clients
 from node.compiled.serving import being_served
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import EventClass
@@ -29,13 +29,13 @@ from node.observe.internal_errors import InternalErrors
 from node.rdb.value import dump_payload
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.server.connection import Connection
-from node.server.listen import Listener
-from node.server.propagation import After
-from node.server.reactor import Reactor, Source
-from node.server.tcp_ports import Handshake
-from node.session.call import Call
-from node.session.session import Session
+from node.net.connection import Connection
+from node.net.listen import Listener
+from node.dispatch.propagation import After
+from node.net.reactor import Reactor, Source
+from node.net.tcp_ports import Handshake
+from node.client.call import Call
+from node.client.session import Session
 
 if TYPE_CHECKING:
     from sys import UnraisableHookArgs

@@ -6,24 +6,13 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from node.base.clock import Clock
-from node.clients.blocking import Blocking
-from node.clients.pubsub import TURN_MESSAGES, PubSub
-from node.clients.pushes import Pushes
-from node.clients.tracking import Tracking
-from node.clients.transactions import Transactions
-from node.compiled import (
-    accepting,
-    io_threads,
-    pings,
-    places,
-    plane,
-    pubsub,
-    scripts,
-    sessions,
-    telling,
-    transactions,
-    waiting,
-)
+from node.dispatch.blocking import Blocking
+from node.dispatch.pubsub import TURN_MESSAGES, PubSub
+from node.client.pushes import Pushes
+from node.dispatch.tracking import Tracking
+from node.dispatch.transactions import Transactions
+from node.net import io_threads
+from node.compiled import accepting, pings, places, plane, pubsub, scripts, sessions, telling, transactions, waiting
 from node.config.config import Config
 from node.config.table import EVENTS_PER_IO_THREAD, IO_THREADS
 from node.keyspace.changes import Changes, EncodedSink, Sink
@@ -35,14 +24,14 @@ from node.observe.info import Info
 from node.observe.stats import Stats
 from node.registry.registry import Command
 from node.resp.encode import RESP2, RESP3
-from node.server.connection import Connection
-from node.server.propagation import After
-from node.session.call import Call
-from node.session.queue import Units
-from node.session.session import Session
+from node.net.connection import Connection
+from node.dispatch.propagation import After
+from node.client.call import Call
+from node.client.queue import Units
+from node.client.session import Session
 
 if TYPE_CHECKING:
-    from node.compiled.io_threads import IoThreads
+    from node.net.io_threads import IoThreads
     from node.compiled.plane import Plane
     from node.compiled.scripts import Calls
 

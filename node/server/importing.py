@@ -18,8 +18,8 @@ from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.keyspace.database import Policy
 from node.registry.registry import Command
-from node.server.dispatcher import Dispatcher
-from node.session.session import Block, Session
+from node.dispatch.dispatcher import Dispatcher
+from node.client.session import Block, Session
 
 
 class Importing:

@@ -13,9 +13,9 @@ from collections.abc import Callable
 
 from node.acl.service import Acl
 from node.base.clock import Clock
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.compiled.accepting import Entrance
-from node.compiled.client_lines import client_line, not_at_rest
+from node.client.lines import client_line, not_at_rest
 from node.compiled.plane import Plane
 from node.config import table as directives
 from node.config.config import Config
@@ -25,9 +25,9 @@ from node.observe.closer_look import CloserLook
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.request import SPEAKS_TLS, RequestParser
-from node.server.connection import Connection, Serve, Socket
-from node.server.dispatcher import Dispatcher
-from node.server.listen import (
+from node.net.connection import Connection, Serve, Socket
+from node.dispatch.dispatcher import Dispatcher
+from node.net.listen import (
     AT_MAX_CLIENTS,
     PROTECTED,
     Listener,
@@ -35,12 +35,12 @@ from node.server.listen import (
     ListenError,
     unix_listener,
 )
-from node.server.reactor import Reactor
-from node.server.tcp_ports import HANDSHAKE_TIMEOUT_S, Handshake, TcpPort
-from node.session.call import Call
-from node.session.held import HeldReplies
-from node.session.locality import is_local
-from node.session.session import Gone, Session
+from node.net.reactor import Reactor
+from node.net.tcp_ports import HANDSHAKE_TIMEOUT_S, Handshake, TcpPort
+from node.client.call import Call
+from node.client.held import HeldReplies
+from node.client.locality import is_local
+from node.client.session import Gone, Session
 from node.tls.contexts import Tls
 
 LOG_PERIOD_S = 60.0

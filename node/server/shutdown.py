@@ -19,7 +19,7 @@ from typing import NamedTuple
 import trio
 
 from node.base.integers import INT64_MAX
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.observe.log import Log

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import trio
 
 from node.resp.stream import ConnectionLost
-from node.session.session import Session
+from node.client.session import Session
 
 AHEAD_BYTES = 1 << 20  # a sender waits while more than this is unsent
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip.slots import SlotSet
-from node.compiled.slot_runs import by_taker
+from node.slot_migration.runs import by_taker
 from node.engine.crc16 import key_slot
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry

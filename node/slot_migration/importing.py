@@ -25,9 +25,9 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from node.base.integers import parse_integer
-from node.compiled.slot_runs import encoded_bytes
+from node.slot_migration.runs import encoded_bytes
 from node.observe.stats import Stats
-from node.session.session import Session
+from node.client.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.staging import Staging, StagingError

@@ -26,7 +26,7 @@ import trio
 from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
-from node.session.session import Session
+from node.client.session import Session
 from node.slot_migration import importing, protocol
 from node.slot_migration.export import CONNECT_TIMEOUT_S, Failed, send_in_time
 from node.slot_migration.importing import Import

@@ -20,7 +20,7 @@ import trio
 from node.base.errors import CommandError
 from node.observe.info import Sources
 from node.registry.registry import Command
-from node.session.session import Block, Session
+from node.client.session import Block, Session
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.old_keys import OldKeys

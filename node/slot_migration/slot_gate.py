@@ -12,10 +12,10 @@ from collections.abc import Callable
 from typing import Protocol
 
 from gossip.slots import SlotSet
-from node.clients.registry import POSTPONED
+from node.client.registry import POSTPONED
 from node.registry.registry import Command
 from node.registry.spec import Flag
-from node.session.session import Block, Session
+from node.client.session import Block, Session
 
 _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
 
@@ -28,7 +28,7 @@ class Slots(Protocol):
 
 
 class SlotGate:
-    """The slots that are held; `end_block` comes from node.clients.registry."""
+    """The slots that are held; `end_block` comes from node.client.registry."""
 
     def __init__(self, slots: Slots, end_block: Callable[[Session], None]) -> None:
         self._slots = slots

@@ -19,7 +19,7 @@ from node.config.special import BufferLimit
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.encode import command
-from node.session.session import Session
+from node.client.session import Session
 from node.slot_migration.channel import Channel
 from node.slot_migration.export import Export
 from node.slot_migration.feed import Feed

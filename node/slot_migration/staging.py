@@ -16,13 +16,13 @@ from collections.abc import Callable
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.compiled.slot_runs import run_ordinary
+from node.slot_migration.runs import run_ordinary
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.registry.registry import Command, Table
-from node.session.call import Call
-from node.session.session import Gone, Session
+from node.client.call import Call
+from node.client.session import Gone, Session
 
 Propagate = Callable[[int, list[bytes]], None]
 """Propagates a command, with its database, to replicas and the AOF."""

@@ -19,7 +19,7 @@ from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.registry.registry import Table
-from node.session.session import Session
+from node.client.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from node.base.errors import CommandError
-from node.session.session import Session
+from node.client.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs

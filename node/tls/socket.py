@@ -8,7 +8,7 @@ Sending follows OpenSSL's rule that encrypted bytes must be sent unchanged. If t
 `send` raises BlockingIOError like a plain socket, and must be called again with data that starts with the
 same bytes. It reports them as sent once their last encrypted byte has been sent.
 
-The compiled data plane bypasses this class to read and write: see `node.compiled.openssl`.
+The compiled data plane bypasses this class to read and write: see `node.tls.openssl`.
 
 Errors caused by the peer raise ConnectionAbortedError with OpenSSL's reason as text.
 """

@@ -16,7 +16,7 @@ from collections.abc import Callable
 
 from node.app.node import Node
 from node.config.config import Config
-from node.session.session import Gone, Session
+from node.client.session import Gone, Session
 
 COUNT = 40_000
 KEYSPACE = 100_000

@@ -270,7 +270,7 @@ def serve(argv: list[str]) -> int:
             self.begun = (time.monotonic_ns(), time.thread_time(), self.queued_ns())
 
         def after_task_step(self, task: trio.lowlevel.Task) -> None:
-            if task.name == "node.server.reactor.Reactor.run":
+            if task.name == "node.net.reactor.Reactor.run":
                 return
             start_ns, cpu_s, queued_ns = self.begun
             wall_ms = (time.monotonic_ns() - start_ns - self.forked_ns) / 1e6

@@ -146,9 +146,9 @@ def test_a_write_is_propagated_although_the_slow_log_fails(
     ("function", "preparation"),
     [
         ("node.observe.monitor:Monitors.feed", "MONITOR"),
-        ("node.clients.notifications:Notifications._publish", "PSUBSCRIBE __key*"),
-        ("node.clients.pubsub:PubSub._deliver", "PSUBSCRIBE __key*"),
-        ("node.clients.transactions:Transactions._touch", "WATCH n"),
+        ("node.dispatch.notifications:Notifications._publish", "PSUBSCRIBE __key*"),
+        ("node.dispatch.pubsub:PubSub._deliver", "PSUBSCRIBE __key*"),
+        ("node.dispatch.transactions:Transactions._touch", "WATCH n"),
     ],
 )
 def test_a_write_completes_although_a_watcher_fails(
@@ -163,14 +163,14 @@ def test_a_write_completes_although_a_watcher_fails(
 
 def test_an_exception_that_compiled_code_cannot_raise(shoal_node: Start) -> None:
     subject = Subject(shoal_node, "--notify-keyspace-events", "Km")
-    subject.break_once("node.clients.notifications:Notifications._missed")
+    subject.break_once("node.dispatch.notifications:Notifications._missed")
     subject.victim.lines(packed("GET missing"))
     subject.check()
 
 
 @pytest.mark.parametrize(
     "function",
-    ["node.resp.request:RequestParser.feed", "node.server.dispatcher:Dispatcher.resolve"],
+    ["node.resp.request:RequestParser.feed", "node.dispatch.dispatcher:Dispatcher.resolve"],
 )
 def test_a_request_fails_before_its_handler(subject: Subject, function: str) -> None:
     subject.break_once(function)
@@ -181,7 +181,7 @@ def test_a_request_fails_before_its_handler(subject: Subject, function: str) -> 
 def test_a_client_fails_while_a_slow_script_runs(shoal_node: Start) -> None:
     subject = Subject(shoal_node, "--busy-reply-threshold", "1")
     looping = subject.node.connect()
-    subject.break_once("node.server.dispatcher:_unknown_command")
+    subject.break_once("node.dispatch.dispatcher:_unknown_command")
     looping.send(hiredis.pack_command(("EVAL", "while true do end", 0)))
     subject.node.wait_for_log("Slow script detected")
     assert subject.victim.lines(packed("NO-SUCH-COMMAND")) == []
@@ -221,7 +221,7 @@ def test_a_blocked_client_fails_after_it_has_popped(subject: Subject) -> None:
 def test_a_request_fails_when_its_client_is_resumed(subject: Subject) -> None:
     subject.victim.send(b"BLPOP q 0\r\nNO-SUCH-COMMAND\r\n")
     subject.wait_until_blocked()
-    subject.break_once("node.server.dispatcher:_unknown_command")
+    subject.break_once("node.dispatch.dispatcher:_unknown_command")
     assert subject.other.call("RPUSH", "q", "job") == 1
     assert subject.victim.is_closed()
     subject.check()
@@ -235,7 +235,7 @@ def test_a_time_out_fails(subject: Subject) -> None:
 @pytest.mark.parametrize(
     ("function", "request_"),
     [
-        ("node.clients.long_replies:_Building.run_slice", "COMMAND DOCS"),
+        ("node.client.long_replies:_Building.run_slice", "COMMAND DOCS"),
         ("node.key_migration.service:Moving._attempts", "MIGRATE 127.0.0.1 {port} kept 1 1000"),
     ],
 )
@@ -266,14 +266,14 @@ def test_a_snapshot_for_a_replica_fails(subject: Subject) -> None:
 
 
 def test_sending_fails(subject: Subject) -> None:
-    subject.break_once("node.server.connection:Connection.flush")
+    subject.break_once("node.net.connection:Connection.flush")
     assert subject.victim.lines(packed("QUIT")) == []
     subject.check()
 
 
 def test_a_service_fails_to_forget_a_client(subject: Subject) -> None:
     subject.victim.call("MONITOR")
-    subject.break_once("node.clients.pubsub:PubSub.forget")
+    subject.break_once("node.dispatch.pubsub:PubSub.forget")
     subject.victim.close()
     subject.check()
     assert field(subject.other, "connected_clients") == "1"

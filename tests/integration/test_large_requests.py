@@ -8,7 +8,7 @@ import struct
 import hiredis
 import pytest
 
-from node.compiled.crc64 import crc64
+from node.engine.files.crc64 import crc64
 
 MB = 1 << 20
 MEMBER = "m" * 1024

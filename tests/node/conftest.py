@@ -14,7 +14,7 @@ from node.app.node import Node
 from node.config.config import Config
 from node.config.table import SAVE
 from node.engine import disposal
-from node.session.session import Session
+from node.client.session import Session
 
 
 class FakeTransport:

@@ -134,9 +134,10 @@ class Parents:
 
 @functools.cache  # so that `running` is one list for a whole run
 def starts_of_ctl(fork: Callable[..., ForkedNode]) -> dict[str, Callable[..., Any]]:
-    """What to put into ctl.execute.local, by name, so that it starts nodes of ours by `fork`."""
-    from ctl.execute import local, processes
-    from ctl.execute.forerunner import OWN_SERVER
+    """What to put into ctl.execute.local.cluster, by name, so that it starts nodes of ours by `fork`."""
+    from ctl.execute.local import cluster as local
+    from ctl.execute.local import processes
+    from ctl.execute.local.forerunner import OWN_SERVER
 
     running: list[ForkedNode] = []
 

@@ -1,4 +1,4 @@
-"""Listpacks for tests, as Redis writes them: node/compiled/listpacks.pxd describes the format."""
+"""Listpacks for tests, as Redis writes them: node/engine/files/listpacks.pxd describes the format."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from unittest import mock
 from node.app.node import Node
 from node.config.config import Config
 from node.engine.streams.object import Stream
-from node.session.session import Session, Transport
+from node.client.session import Session, Transport
 from node.values.limits import Limits
 
 

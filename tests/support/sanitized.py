@@ -1,6 +1,6 @@
 """Runs compiled code under gcc's sanitizers, which report what C allows and nobody means.
 
-    sanitized = Sanitized(tmp_path, "thread", ["node.compiled.io_threads"])
+    sanitized = Sanitized(tmp_path, "thread", ["node.net.io_threads"])
     process = sanitized.start_node(["--port", "10000"], output=log.fileno(), directory=tmp_path)
     ...
     assert sanitized.reports() == ""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.local import LocalCluster
+from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.drill_timeline import Mark, marks_of
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError

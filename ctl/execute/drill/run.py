@@ -26,7 +26,7 @@ from ctl.execute.drill.guides import Guide, nodes_guide, sentinels_guide
 from ctl.execute.drill.history_file import HistoryFile
 from ctl.execute.drill.logs import Logs
 from ctl.execute.fleet import Credentials, Fleet, telling
-from ctl.execute.local import LocalCluster
+from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.restart import OperatorCommands, OwnProcesses, Restarter
 from ctl.execute.rolling import Rolling, until_well
 from ctl.execute.sentinel.gather import Watch

@@ -27,7 +27,7 @@ from node.resp.encode import ONE, array, bulk, bulks, simple
 from node.resp.encode import integer as number
 from node.sentinel.service import Sentinels
 from node.sentinel.views import Views
-from node.session.call import Call
+from node.client.call import Call
 
 container(
     b"SENTINEL",

@@ -12,7 +12,7 @@ from gossip.sentinel.model import NO_FAILURE, Failure
 from gossip.sentinel.settings import MasterSettings, Periods
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.commands.sentinel_mode.shared import bytes_of, find_master, subcommand, text_of
 from node.config.config import Config
 from node.registry.help import help_reply
@@ -20,8 +20,8 @@ from node.registry.spec import ADMIN, FOR_SENTINELS, command
 from node.resp.encode import OK, array, bulk, bulks, error, simple
 from node.resp.encode import integer as number
 from node.sentinel.service import Sentinels
-from node.session.call import Call
-from node.session.session import Block
+from node.client.call import Call
+from node.client.session import Block
 from node.values.glob import compile_glob
 
 _LOOKUP_MS = 5_000

@@ -12,7 +12,7 @@ Source: payloads that redis-server 8.8 dumped.
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.compiled.listpacks cimport Text
+from node.engine.files.listpacks cimport Text
 from node.engine.arrays.cells cimport DIGITS_MAX, Words, read_cell
 from node.engine.arrays.common cimport is_decimal, is_kept_as_double, write_decimal
 from node.engine.arrays.value cimport (
@@ -25,7 +25,7 @@ from node.engine.files.reading cimport (
     Input, read_length, read_string, refuse, skip_bytes, skip_strings,
 )
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.lists.runs cimport Item
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport VALUE

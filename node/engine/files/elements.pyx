@@ -18,7 +18,7 @@ Source: rdb.c, ziplist.c and zipmap.c of Redis 6.2.
 from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memset
 
-from node.compiled.listpacks cimport HEADER_BYTES, is_listpack
+from node.engine.files.listpacks cimport HEADER_BYTES, is_listpack
 from node.engine.buffer cimport reserve
 from node.engine.files.reading cimport (
     big_endian, has, read_length, refuse_empty, signed_at, skip_bytes, skip_strings, unsigned_at,

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.compiled.listpacks cimport Text
+from node.engine.files.listpacks cimport Text
 from node.engine.buffer cimport Buffer
 
 cdef enum:

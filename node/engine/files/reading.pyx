@@ -5,7 +5,7 @@ A read that fails returns False. Either `missing` more bytes are needed, or the 
 in `wrong`. No length is trusted until its bytes have arrived.
 """
 
-from node.compiled.lzf cimport EXPANSION_MAX, unpack
+from node.engine.files.lzf cimport EXPANSION_MAX, unpack
 from node.compiled.rdb cimport INT8, INT32, LENGTH_32, LENGTH_64, LZF
 from node.engine.buffer cimport reserve
 from node.engine.numbers cimport write_integer

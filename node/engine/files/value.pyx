@@ -7,12 +7,12 @@ Big values may be written and read in steps of a few hundred elements, so that o
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
 
-from node.compiled.crc64 cimport sum_of
-from node.compiled.listpacks cimport Text, put_bytes
+from node.engine.files.crc64 cimport sum_of
+from node.engine.files.listpacks cimport Text, put_bytes
 from node.engine.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.files.reading cimport EMPTY, read_string
 from node.engine.files.writing cimport write_integer_string, write_string
-from node.engine.keyspace cimport limits_of
+from node.engine.keyspace.database cimport limits_of
 from node.engine.memory cimport free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport (

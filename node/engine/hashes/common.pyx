@@ -14,7 +14,7 @@ For each hash with field deadlines, `db.field_deadlines` holds the earliest one,
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 
-from node.compiled.deadlines cimport put_deadline, take_deadline
+from node.engine.keyspace.field_expiry cimport put_deadline, take_deadline
 from node.engine.hashes.value cimport COUNT_BYTES, SMALL_HASH, BigHash, hash_length, is_hash, new_hash
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport VALUE

@@ -13,7 +13,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcpy
 
-from node.compiled.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
+from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
 from node.engine.buffer cimport Buffer, append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
@@ -26,7 +26,7 @@ from node.engine.hashes.value cimport (
     open_cursor, order_deadlines,
 )
 from node.engine.items cimport item_bytes, write_item
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport STRING, VALUE, is_big, new_record

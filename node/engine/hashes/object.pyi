@@ -1,7 +1,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar
 
-from node.compiled.table import Table
+from node.engine.keyspace.partition import Table
 from node.values.limits import Limits
 
 class Hash:

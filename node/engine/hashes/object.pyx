@@ -5,12 +5,12 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
-from node.compiled.table cimport Table as Partition
+from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
     next_deadline, next_due, next_field, open_cursor, remove_field, set_field, set_field_deadline,
 )
-from node.engine.keyspace cimport Limits, limits_of
+from node.engine.keyspace.database cimport Limits, limits_of
 from node.engine.records cimport is_big, new_record
 from node.engine.request cimport Key
 from node.engine.table cimport find, hash_of, record_at

@@ -7,7 +7,7 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks.
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 from libc.string cimport memcmp, strlen
 
-from node.compiled.use_clock cimport FREQUENCIES, NOTHING
+from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING
 from node.engine.command cimport whole
 from node.engine.disposal cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of

@@ -15,8 +15,8 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memset
 
-from node.compiled.crc64 cimport sum_of
-from node.compiled.deadlines cimport put_deadline
+from node.engine.files.crc64 cimport sum_of
+from node.engine.keyspace.field_expiry cimport put_deadline
 from node.engine.buffer cimport Buffer, append, reserve
 from node.engine.command cimport whole
 from node.engine.disposal cimport REPLACED

@@ -3,7 +3,7 @@
 
 from libc.stdint cimport int64_t
 
-from node.compiled.deadlines cimport put_deadline
+from node.engine.keyspace.field_expiry cimport put_deadline
 from node.engine.records cimport (
     EDITED, INTEGER, KIND, STRING, TIMED, TYPE, big_value, deadline_of, is_big, share_value, value_bytes, value_of,
 )

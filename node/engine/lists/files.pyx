@@ -7,12 +7,12 @@ Source: rdb.c of Redis 2.4 to 8.8; quicklist.c for what a node may hold.
 from libc.stdint cimport int64_t, uint16_t, uint64_t
 from libc.string cimport memcpy, memmove
 
-from node.compiled.listpacks cimport Text, begin_listpack, end_listpack, put_entry
+from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry
 from node.engine.buffer cimport reserve
 from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_whole, next_element, open_elements
 from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, refuse, refuse_empty, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.lists.chunks cimport BigList, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, Run, read_text, write_text
 from node.engine.lists.value cimport (

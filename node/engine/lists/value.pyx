@@ -22,7 +22,7 @@ Source: the pages of the list commands; t_list.c of Redis 7.2 for when encodings
 from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memmove
 
-from node.compiled.listpacks cimport entry_bytes
+from node.engine.files.listpacks cimport entry_bytes
 from node.engine.buffer cimport append, reserve
 from node.engine.lists.chunks cimport (
     Place, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,

@@ -7,7 +7,7 @@ Source: rdb.c of Redis 2.6 to 8.8; intset.c.
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
-from node.compiled.listpacks cimport Text, put_bytes
+from node.engine.files.listpacks cimport Text, put_bytes
 from node.engine.buffer cimport append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
@@ -15,7 +15,7 @@ from node.engine.files.elements cimport (
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, refuse, refuse_empty, signed_at, unsigned_at
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.records cimport TRUE, VALUE, is_big, key_bytes, key_of, new_record, value_of
 from node.engine.sets.value cimport (
     BigSet, Cursor, Draft, Member, big_set, close_draft, draft_member, finish_draft, has_ints, new_set, next_member, open_cursor,

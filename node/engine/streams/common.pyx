@@ -8,7 +8,7 @@ notification and need not affect clients that watch or wait for the key, so thei
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
-from node.compiled.listpacks cimport Text
+from node.engine.files.listpacks cimport Text
 from node.engine.buffer cimport append, close
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport VALUE

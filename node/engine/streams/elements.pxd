@@ -1,13 +1,13 @@
 """Reads elements of listpacks that are known to be valid.
 
 A stream's listpacks are: they were either written here or validated on loading. See
-node/compiled/listpacks.pyx for the format.
+node/engine/files/listpacks.pyx for the format.
 """
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcmp
 
-from node.compiled.listpacks cimport SHORT_MAX, Text, next_entry, tail_bytes
+from node.engine.files.listpacks cimport SHORT_MAX, Text, next_entry, tail_bytes
 
 cdef enum:
     SHORT_TEXT = 0x80  # with the length in the low bits

@@ -22,12 +22,12 @@ Source: rdb.c of Redis 7.2; t_stream.c, the comments in streamAppendItem; payloa
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.compiled.listpacks cimport HEADER_BYTES, Text, is_listpack, next_entry
+from node.engine.files.listpacks cimport HEADER_BYTES, Text, is_listpack, next_entry
 from node.engine.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport (
     Input, big_endian, has, read_length, read_string, refuse, skip_bytes, skip_lengths, skip_strings,
 )
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.memory cimport allocate, free
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.elements cimport read_number

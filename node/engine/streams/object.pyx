@@ -6,7 +6,7 @@ from collections import namedtuple
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
-from node.compiled.listpacks cimport Text
+from node.engine.files.listpacks cimport Text
 from node.engine.streams.elements cimport read_text
 from node.engine.streams.groups cimport (
     NOT_KNOWN, Age, Consumer as ConsumerValue, Delivery as DeliveryValue, Group as GroupValue, lag_of,

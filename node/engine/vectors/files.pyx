@@ -16,12 +16,12 @@ from libc.math cimport sqrt
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.compiled.listpacks cimport Text
+from node.engine.files.listpacks cimport Text
 from node.compiled.rdb cimport LENGTH_32
 from node.engine.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport Input, big_endian, read_length, read_string, refuse, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.memory cimport allocate, free
 from node.engine.random cimport next_random
 from node.engine.records cimport VALUE, key_bytes, key_of

@@ -5,7 +5,7 @@ A small set is scanned linearly, which is exact and no slower than the graph, un
 members are enough. A filter is evaluated only for members that are near enough to be in the result.
 
 Most searches take less time than handing them to a thread. A search that may take long runs in a thread
-(shared.pyx) while its client is blocked: `vsim` creates a `LongSearch`, and node/clients/searches.py assigns
+(shared.pyx) while its client is blocked: `vsim` creates a `LongSearch`, and node/dispatch/searches.py assigns
 it a thread.
 
 Source: Redis 8's page of the command, and its replies.

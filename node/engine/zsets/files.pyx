@@ -11,7 +11,7 @@ from libc.math cimport INFINITY, isnan
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
-from node.compiled.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
+from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
 from node.engine.buffer cimport Buffer, append, reserve
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
 from node.engine.files.elements cimport (
@@ -21,7 +21,7 @@ from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill
 from node.engine.files.reading cimport Input, has, refuse, skip_bytes, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.items cimport item_bytes, read_item, write_item
-from node.engine.keyspace cimport Limits
+from node.engine.keyspace.database cimport Limits
 from node.engine.numbers cimport is_whole
 from node.engine.ranking cimport Entry, Place, Ranking, entry_in, fill, locate, move_back, sort_entries
 from node.engine.records cimport DOUBLE, is_big, key_bytes, key_of, new_record

@@ -14,8 +14,8 @@ from itertools import islice
 
 import hiredis
 
-from node.compiled.key_commands import ITEMS_PER_COMMAND, KeyCommands
-from node.compiled.key_deadlines import KeyDeadlines
+from node.keyspace.key_commands import ITEMS_PER_COMMAND, KeyCommands
+from node.engine.keyspace.key_expiry import KeyDeadlines
 from node.engine.arrays.object import Array
 from node.engine.hashes.object import Hash
 from node.engine.streams.object import Group, Producers, Stream, format_id

@@ -48,7 +48,7 @@ from node.rdb.file import is_rdb
 from node.registry.foreign import is_foreign
 from node.registry.registry import Command, Table
 from node.resp.request import Request
-from node.session.session import Session
+from node.client.session import Session
 
 BLOCK_BYTES = 256 * 1024
 SLICE_S = 0.005

@@ -13,8 +13,8 @@ import pytest
 from click.testing import CliRunner
 
 from ctl.cli import cli
-from ctl.execute import local
-from ctl.execute.local import LocalCluster
+from ctl.execute.local import cluster as local
+from ctl.execute.local.cluster import LocalCluster
 
 VARIABLES = {"cluster": "SHOAL_DIR", "sentinel": "SHOAL_SENTINEL_DIR"}
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from redis.cluster import RedisCluster
 
-from ctl.execute import local
+from ctl.execute.local import cluster as local
 from forked import ForkedNode
 from waiting import wait_until
 

@@ -10,7 +10,7 @@ import pytest
 from redis import Redis
 
 from ctl.commands import failover
-from ctl.execute.processes import send_signal
+from ctl.execute.local.processes import send_signal
 from programs import program
 from waiting import wait_until
 

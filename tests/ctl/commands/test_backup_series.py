@@ -19,9 +19,11 @@ from redis import Redis
 from redis.cluster import RedisCluster
 
 from ctl.commands.backup_series import Repeating
-from ctl.execute import backup, local, restore_trial
-from ctl.execute import backup_series as series
-from ctl.execute.backup_schedule import Schedule
+from ctl.execute.backup import take as backup
+from ctl.execute.local import cluster as local
+from ctl.execute.restore import trial as restore_trial
+from ctl.execute.backup import series
+from ctl.execute.backup.schedule import Schedule
 from waiting import wait_until
 
 PUT = 'mkdir -p "$(dirname "{0}/$BACKUP_NAME")" && cp "$BACKUP_FILE" "{0}/$BACKUP_NAME"'
@@ -281,7 +283,7 @@ def test_a_clock_that_jumped_delays_no_backup(
 DIE_IN_A_TEST = """
 import os, signal, sys, trio
 from pathlib import Path
-from ctl.execute import restore_trial
+from ctl.execute.restore import trial as restore_trial
 
 async def die(*_):
     os.kill(os.getpid(), signal.SIGKILL)

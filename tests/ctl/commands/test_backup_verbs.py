@@ -19,9 +19,10 @@ from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
 from ctl.errors import UnreachableError
-from ctl.execute import import_live, restore_load
-from ctl.execute.backup_link import Link
-from ctl.execute.restore_routes import Routes
+from ctl.execute.importing import live as import_live
+from ctl.execute.restore import load as restore_load
+from ctl.execute.backup.link import Link
+from ctl.execute.restore.routes import Routes
 from gossip.slots import key_slot
 from programs import program
 from waiting import PACE_S, wait_until, wait_until_async

@@ -13,8 +13,9 @@ from typing import Any
 
 import pytest
 
-from ctl.execute import local, ports
-from ctl.execute.processes import is_running
+from ctl.execute.local import cluster as local
+from ctl.execute.local import ports
+from ctl.execute.local.processes import is_running
 from waiting import wait_until
 
 

@@ -20,7 +20,7 @@ from redis import Redis
 
 from ctl.cli import cli
 from ctl.errors import CtlError
-from ctl.execute import local
+from ctl.execute.local import cluster as local
 from ctl.execute.drill.history_file import read_history
 from waiting import wait_until
 

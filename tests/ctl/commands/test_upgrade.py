@@ -17,7 +17,7 @@ import pytest
 from redis.cluster import RedisCluster
 from redis.exceptions import RedisError
 
-from ctl.execute import versions
+from ctl.execute.local import versions
 from programs import program
 from waiting import PACE_S, wait_until
 

@@ -6,12 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ctl.execute.backup_files import new_directory, remove_abandoned
+from ctl.execute.backup.files import new_directory, remove_abandoned
 
 BEGIN_AND_DIE = """
 import os, sys
 from pathlib import Path
-from ctl.execute.backup_files import new_directory
+from ctl.execute.backup.files import new_directory
 
 with new_directory(Path(sys.argv[1])) as (temporary, _):
     (temporary / "shard-0.rdb").write_bytes(b"half")

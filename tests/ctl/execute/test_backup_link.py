@@ -1,4 +1,4 @@
-"""ctl.execute.backup_link: what a node may answer to a replica of ctl's own, and how it may break off."""
+"""ctl.execute.backup.link: what a node may answer to a replica of ctl's own, and how it may break off."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from ctl.execute.backup_link import Link, RefusedError, open_link
+from ctl.execute.backup.link import Link, RefusedError, open_link
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.snapshot import Address
 from node.resp.client import ConnectionLost, TimedOut

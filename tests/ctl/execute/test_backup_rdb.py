@@ -1,4 +1,4 @@
-"""ctl.execute.backup_rdb: files of real servers cut as node.rdb reads them, and bodies of every type."""
+"""ctl.execute.backup.rdb: files of real servers cut as node.rdb reads them, and bodies of every type."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ctl.execute.backup_rdb import Cutter, Entry, Item, Library, functions_payload
+from ctl.execute.backup.rdb import Cutter, Entry, Item, Library, functions_payload
 from ctl.plan.import_rare import EXPIRING_FIELDS
 from node.engine.hashes.object import Hash
 from node.rdb.crc64 import crc64

@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute import changer as module
-from ctl.execute.changer import Changer, environment_of, words_of
+from ctl.execute.dashboard import changer as module
+from ctl.execute.dashboard.changer import Changer, environment_of, words_of
 from ctl.execute.fleet import Credentials
 from ctl.execute.tls import TlsOptions
 from ctl.snapshot import Address

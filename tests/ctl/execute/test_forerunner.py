@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ctl.execute import forerunner
+from ctl.execute.local import forerunner
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ import base64
 
 import pytest
 
-from ctl.execute.gate import Gate
-from ctl.execute.web import Request
+from ctl.execute.dashboard.access import Gate
+from ctl.execute.dashboard.web import Request
 
 HERE = {"host": "127.0.0.1:8700"}
 

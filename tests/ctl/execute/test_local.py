@@ -1,4 +1,4 @@
-"""ctl.execute.local: the record and the files of a local cluster."""
+"""ctl.execute.local.cluster: the record and the files of a local cluster."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute import local, local_growth
+from ctl.execute.local import cluster as local
+from ctl.execute.local import growth as local_growth
 from ctl.execute.fleet import Credentials
-from ctl.execute.local import LocalCluster
-from ctl.execute.processes import Process
+from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.processes import Process
 
 
 def prepared(directory: Path) -> LocalCluster:

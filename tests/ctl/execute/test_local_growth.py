@@ -1,4 +1,4 @@
-"""ctl.execute.local_growth"""
+"""ctl.execute.local.growth"""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from ctl.execute import local, local_growth
+from ctl.execute.local import cluster as local
+from ctl.execute.local import growth as local_growth
 from ctl.execute.fleet import Credentials
-from ctl.execute.local import LocalCluster
-from ctl.execute.processes import Process
+from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.processes import Process
 
 
 @pytest.fixture

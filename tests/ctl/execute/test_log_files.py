@@ -1,4 +1,4 @@
-"""ctl.execute.log_files"""
+"""ctl.execute.local.log_files"""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from ctl.execute import log_files
-from ctl.execute.log_files import follow, tail
+from ctl.execute.local import log_files
+from ctl.execute.local.log_files import follow, tail
 
 
 @pytest.mark.parametrize("block_bytes", [3, 64 * 1024])

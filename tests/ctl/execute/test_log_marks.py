@@ -1,4 +1,4 @@
-"""ctl.execute.log_marks: logs are read from where they were left."""
+"""ctl.execute.local.log_marks: logs are read from where they were left."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from ctl.execute.log_marks import LogMarks
+from ctl.execute.local.log_marks import LogMarks
 
 WON = "1:S 18 Dec 2026 17:38:09.{:03} * Failover election won: I'm the new master.\n"
 

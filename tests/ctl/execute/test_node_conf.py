@@ -1,4 +1,4 @@
-"""ctl.execute.node_conf"""
+"""ctl.execute.local.node_conf"""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ctl.errors import UsageError
-from ctl.execute.node_conf import (
+from ctl.execute.local.node_conf import (
     parse_options,
     quoted,
     reconciled,

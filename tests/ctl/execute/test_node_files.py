@@ -1,10 +1,10 @@
-"""ctl.execute.node_files"""
+"""ctl.execute.local.node_files"""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from ctl.execute.node_files import DataFiles, data_files, translate, users_file
+from ctl.execute.local.node_files import DataFiles, data_files, translate, users_file
 
 
 def test_data_are_set_aside_and_brought_back_as_they_were(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""ctl.execute.ports"""
+"""ctl.execute.local.ports"""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute import ports
+from ctl.execute.local import ports
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""ctl.execute.processes"""
+"""ctl.execute.local.processes"""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from ctl.execute.forerunner import begin
-from ctl.execute.processes import Process, is_running, send_signal, spawn, spawn_forks, terminate
+from ctl.execute.local.forerunner import begin
+from ctl.execute.local.processes import Process, is_running, send_signal, spawn, spawn_forks, terminate
 from waiting import wait_until_async
 
 STUBBORN = "import signal; signal.signal(15, signal.SIG_IGN); print('ready', flush=True); signal.pause()"

@@ -1,4 +1,4 @@
-"""ctl.execute.restore_routes: commands find their node, whatever the cluster does meanwhile."""
+"""ctl.execute.restore.routes: commands find their node, whatever the cluster does meanwhile."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from ctl.errors import UnreachableError
-from ctl.execute import restore_routes
-from ctl.execute.restore_routes import Routes
+from ctl.execute.restore import routes as restore_routes
+from ctl.execute.restore.routes import Routes
 from ctl.snapshot import Address
 from node.resp.client import ConnectionLost, Reply, ReplyError
 

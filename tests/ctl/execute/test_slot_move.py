@@ -1,4 +1,4 @@
-"""ctl.execute.slot_move: groups of slots between real nodes."""
+"""ctl.execute.slots.slot_move: groups of slots between real nodes."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from ctl.errors import CtlError
-from ctl.execute import slot_move
+from ctl.execute.slots import slot_move
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.slot_move import Batch, BothSidesError, Moved, Mover, Route, agreed, groups, route_between
+from ctl.execute.slots.slot_move import Batch, BothSidesError, Moved, Mover, Route, agreed, groups, route_between
 from ctl.snapshot import Address
 from node.resp.client import ReplyError
 

@@ -8,7 +8,7 @@ import h11
 import pytest
 import trio
 
-from ctl.execute.web import BODY_MAX, Reply, Request, listen, port_of, serve
+from ctl.execute.dashboard.web import BODY_MAX, Reply, Request, listen, port_of, serve
 
 
 async def answer(request: Request) -> Reply:

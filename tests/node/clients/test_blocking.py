@@ -7,7 +7,7 @@ import pytest
 from node.base.errors import CommandError
 from node.base.timers import Timers
 from node.keyspace.changes import EventClass
-from node.session.session import Block
+from node.client.session import Block
 
 QUEUE = b"q"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from node.clients.pubsub_patterns import REMEMBERED_CHANNELS, Patterns
+from node.dispatch.pubsub_patterns import REMEMBERED_CHANNELS, Patterns
 from node.values.glob import compile_glob
 
 PIECES = [b"a", b"b", b"ab", b"*", b"?", b"[ab]", b"[^a]", b"\\*", b"\\", b"[", b"]", b"a-", b""]

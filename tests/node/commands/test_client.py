@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.session.session import Block
+from node.client.session import Block
 
 _FIELDS = (
     "id addr laddr fd name age idle flags capa db sub psub ssub multi watch qbuf qbuf-free argv-mem "

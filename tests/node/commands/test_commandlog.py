@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from node.server import dispatcher
+from node.dispatch import dispatcher
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from node.config.config import Config
 from node.config.table import DIR, ENABLE_PROTECTED_CONFIGS, TIMEOUT
 from node.resp.encode import RESP3
-from node.session.locality import is_local, may_use
+from node.client.locality import is_local, may_use
 
 
 def test_get_answers_a_map(client):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import redis
 
-from node.compiled.key_costs import Heaviest, KeyCosts
+from node.observe.key_costs import Heaviest, KeyCosts
 
 REDIS = "redis-8/redis-server"
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from node.observe.info import Of
-from node.session.session import Block
+from node.client.session import Block
 from waiting import wait_until
 
 _HEAD = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats"]

@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from node.observe import latency as observe_latency
-from node.server import dispatcher
+from node.dispatch import dispatcher
 
 
 @pytest.fixture

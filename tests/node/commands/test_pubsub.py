@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
-from node.clients import pubsub
+from node.dispatch import pubsub
 from node.config import table as directives
 from told import told_by
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from gossip.slots import key_slot
 from node.commands import load_all
-from node.compiled.table import BUCKET_KEYS
+from node.engine.keyspace.partition import BUCKET_KEYS
 from node.keyspace.changes import Changes
 from node.keyspace.database import PARTITION_KEYS, Database, Policy
 from node.registry.spec import DECLARED

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from node.compiled.table import BUCKET_KEYS
+from node.engine.keyspace.partition import BUCKET_KEYS
 from node.keyspace.changes import EventClass
 from node.resp.encode import RESP3
 

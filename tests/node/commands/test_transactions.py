@@ -7,7 +7,7 @@ import pytest
 from gossip.slots import key_slot
 from node.base.guards import Guard
 from node.config.table import CLIENT_QUERY_BUFFER_LIMIT
-from node.server import gates
+from node.dispatch import gates
 
 QUEUED = b"+QUEUED\r\n"
 NULL = b"*-1\r\n"

@@ -16,8 +16,8 @@ from node.config.table import CLUSTER_ENABLED, DIR, SAVE
 from node.keyspace.database import Database
 from node.keyspace.digest import dataset_digest
 from node.resp.encode import RESP2, Encoder, command
-from node.server.connection import Connection
-from node.server.reactor import Source
+from node.net.connection import Connection
+from node.net.reactor import Source
 
 NOW_MS = 1_700_000_000_000
 

@@ -10,8 +10,8 @@ import pytest
 
 from node.config.table import BIND, PORT
 from node.resp.encode import command
-from node.server.connection import Connection
-from node.server.dispatcher import Dispatcher
+from node.net.connection import Connection
+from node.dispatch.dispatcher import Dispatcher
 from node.server.server import Server
 
 
@@ -23,7 +23,7 @@ class Door:
         self._clients: list[socket.socket] = []
         self.node.config.store(PORT, port)
         self.node.config.store(BIND, ("127.0.0.1",))
-        self.node.server.listen()
+        self.node.net.listen()
 
     def turn(self) -> None:
         while self.node.reactor.turn():

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from node.resp.encode import command
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 ODD = (
     *b"-1 -9223372036854775808 9223372036854775807 9223372036854775808 18446744073709551615".split(),

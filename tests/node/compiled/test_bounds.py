@@ -80,7 +80,7 @@ def test_undefined_behaviour_is_caught(reports: Callable[..., str]) -> None:
 def test_a_crash_gets_both_the_nodes_report_and_the_sanitizers(
     tmp_path: Path, free_port: Callable[[], int]
 ) -> None:
-    sanitized = Sanitized(tmp_path, "address", [*MODULES, "node.compiled.crash"])
+    sanitized = Sanitized(tmp_path, "address", [*MODULES, "node.base.crash"])
     port, log = free_port(), tmp_path / "log"
     with log.open("wb") as output:
         arguments = ["--port", str(port), "--bind", "127.0.0.1", "--enable-debug-command", "yes"]

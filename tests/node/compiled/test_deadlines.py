@@ -9,7 +9,7 @@ from statistics import median
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.compiled.deadlines import Deadlines
+from node.engine.keyspace.field_expiry import Deadlines
 
 BUCKET_MS = 64
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from node.resp.encode import command
-from node.server.connection import Connection
+from node.net.connection import Connection
 from told import told_by
 
 _MODES = [

@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from node.compiled.openssl import SslHandle
+from node.tls.openssl import SslHandle
 from node.resp.encode import command
-from node.server.connection import Connection
+from node.net.connection import Connection
 from node.tls.socket import TlsSocket
 
 

@@ -8,7 +8,7 @@ import socket
 import pytest
 
 from node.resp.encode import command
-from node.server.propagation import After
+from node.dispatch.propagation import After
 
 VALUES = (b"1", b"-0", b"007", b"9223372036854775807", b"9223372036854775808", b"\r\n$3\r\n", b"")
 

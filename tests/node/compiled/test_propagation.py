@@ -14,7 +14,7 @@ from node.replication.refusals import Refusals
 from node.replication.stream import Stream
 from node.resp.encode import command
 from node.resp.request import RequestParser
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 _SCRIPTS = [
     b"return redis.call('INCR', 'counter')",

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from node.clients import pubsub
+from node.dispatch import pubsub
 from node.resp.encode import command
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 _CHANNELS = [b"a", b"b", b"ab", b"c"]
 

@@ -9,7 +9,7 @@ import hiredis
 import pytest
 
 from gossip.slots import key_slot
-from node.session.session import Gone, Session
+from node.client.session import Gone, Session
 
 RULES = [
     "~* &* +@all -@dangerous",

@@ -10,10 +10,10 @@ import pytest
 from lupa import lua51
 
 from gossip.slots import key_slot
-from node.compiled.lua import api
+from node.scripting.lua import api
 from node.resp.encode import RESP2, RESP3, command
 from node.scripting.runs import Runs
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 _KEYS = ["{t}a", "{t}b", "{t}c"]
 _CALLS = [

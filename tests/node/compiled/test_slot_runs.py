@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from gossip.slots import SlotSet, key_slot
-from node.compiled.slot_runs import encoded_bytes
+from node.slot_migration.runs import encoded_bytes
 from node.rdb.primitives import FieldExpiry
 from node.resp.encode import command
 from node.slot_migration.feed import Feed

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from node.compiled.slots import Slots
-from node.compiled.table import Table
+from node.engine.keyspace.slots import Slots
+from node.engine.keyspace.partition import Table
 
 
 def _table() -> Table:

@@ -12,7 +12,7 @@ from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
 from node.values.limits import DEFAULT
 
-Table = pytest.importorskip("node.compiled.table", exc_type=ImportError).Table
+Table = pytest.importorskip("node.engine.keyspace.partition", exc_type=ImportError).Table
 
 KINDS = (b"list", b"hash", b"set", b"ints", b"zset")
 KEYS = [b"%b%d" % (kind, number) for kind in KINDS for number in range(8)]

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from node.resp.encode import RESP2, RESP3, command
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 NOW_MS = 1_700_000_000_000
 IDS = (

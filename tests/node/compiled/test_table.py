@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-compiled = pytest.importorskip("node.compiled.table", exc_type=ImportError)
+compiled = pytest.importorskip("node.engine.keyspace.partition", exc_type=ImportError)
 Table, BUCKET_KEYS = compiled.Table, compiled.BUCKET_KEYS
 
 

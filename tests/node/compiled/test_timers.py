@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from node.compiled.timers import Timer, Timetable
+from node.base.timetable import Timer, Timetable
 
 NOW_MS = 1_800_000_000_123
 """More than a float of 32 bits can tell from a minute later."""

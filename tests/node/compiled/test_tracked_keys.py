@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from node.compiled.tracked_keys import TrackedKeys
+from node.dispatch.tracked_keys import TrackedKeys
 
 
 def test_against_a_model() -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from node.keyspace.digest import dataset_digest
 from node.resp.encode import command
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 _ODD = [[b"PING"], [b"BLPOP", b"{t}l", b"0"], [b"GET"], [b"NONE"], [b"MULTI"], [b"DISCARD"]]
 

@@ -15,7 +15,7 @@ import trio
 from node.app.node import Node
 from node.config.config import Config
 from node.resp.encode import command
-from node.server.connection import Connection
+from node.net.connection import Connection
 
 GET = command([b"GET", b"key"])
 

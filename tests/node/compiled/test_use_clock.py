@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from node.compiled.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock
+from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock
 
 NOW_MS = 1_700_000_000_000
 DAY_MS = 86_400_000

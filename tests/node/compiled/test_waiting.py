@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from node.resp.encode import command
-from node.server.dispatcher import Dispatcher
+from node.dispatch.dispatcher import Dispatcher
 
 
 class Crowd:

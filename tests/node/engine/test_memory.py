@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.compiled.table import Table
+from node.engine.keyspace.partition import Table
 from node.engine import disposal
 from node.engine.memory import in_use
 

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from gossip.slots import key_slot
-from node.compiled.use_clock import UseClock
+from node.engine.keyspace.use_clock import UseClock
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.evict import POOL_KEYS, Choice, Victims, choice_of

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from node.memory import keysizes
-from node.session.session import Block
+from node.client.session import Block
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from node.compiled.call_counts import CallCounts
-from node.server import dispatcher
+from node.registry.call_counts import CallCounts
+from node.dispatch import dispatcher
 
 TICK_NS = 128_000
 

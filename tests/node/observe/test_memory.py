@@ -10,7 +10,7 @@ import timeit
 
 import pytest
 
-from node.compiled.python_heap import count_python_heap
+from node.observe.python_heap import count_python_heap
 from node.observe import memory
 from node.observe.memory import MemoryWatch, Usage
 

@@ -12,7 +12,7 @@ import pytest
 from gossip.slots import key_slot
 from node.base.clock import Clock
 from node.base.guards import Guards
-from node.compiled.use_clock import UseClock
+from node.engine.keyspace.use_clock import UseClock
 from node.config.config import Config
 from node.config.table import MAXMEMORY_POLICY
 from node.engine.hashes.object import Hash

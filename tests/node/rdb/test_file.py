@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.compiled.table import Table
+from node.engine.keyspace.partition import Table
 from node.engine.hashes.object import Hash
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError, RdbTruncatedError, RdbUnsupportedError

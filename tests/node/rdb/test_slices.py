@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import pytest
 
 from made_streams import Maker
-from node.compiled.table import Table
+from node.engine.keyspace.partition import Table
 from node.engine.hashes.object import Hash
 from node.engine.lists.object import List
 from node.engine.sets.object import Set

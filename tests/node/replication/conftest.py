@@ -19,7 +19,7 @@ from node.persistence.snapshot import Snapshots
 from node.rdb.file import Key, RdbReader
 from node.replication import follower
 from node.resp.stream import BufferedStream, ConnectError
-from node.session.session import Session
+from node.client.session import Session
 
 REPLID = b"c" * 40
 

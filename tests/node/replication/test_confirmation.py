@@ -8,7 +8,7 @@ import pytest
 
 from node.app.node import Node
 from node.config import table as directives
-from node.session.held import HeldReplies
+from node.client.held import HeldReplies
 
 
 class Writer:

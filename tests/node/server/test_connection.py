@@ -13,8 +13,8 @@ from node.config.config import Config
 from node.config.special import BufferLimit
 from node.config.table import CLIENT_OUTPUT_BUFFER_LIMIT
 from node.resp.encode import command
-from node.server.connection import READ_BYTES
-from node.session.session import Session
+from node.net.connection import READ_BYTES
+from node.client.session import Session
 
 
 @pytest.fixture

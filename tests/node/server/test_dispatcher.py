@@ -6,7 +6,7 @@ import pytest
 
 from node.app.node import Node
 from node.config.config import Config
-from node.session.session import Gone, Session
+from node.client.session import Gone, Session
 
 _REQUESTS = [
     [b"SET", b"k", b"v"],

@@ -7,7 +7,7 @@ import select
 import trio
 import trio.testing
 
-from node.server.idleness import Idleness
+from node.net.idleness import Idleness
 
 
 async def _begun() -> Idleness:

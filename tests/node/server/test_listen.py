@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.server.listen import (
+from node.net.listen import (
     Listener,
     ListenerDeps,
     ListenError,

@@ -12,8 +12,8 @@ import pytest
 from node.app.node import Node
 from node.config.config import Config
 from node.config.table import SAVE
-from node.server import reactor as module
-from node.server.reactor import Reactor
+from node.net import reactor as module
+from node.net.reactor import Reactor
 
 
 class Ready:

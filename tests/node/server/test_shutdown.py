@@ -9,7 +9,7 @@ import trio.testing
 from node.base.clock import Clock
 from node.base.guards import Guards
 from node.base.timers import Timers
-from node.clients.registry import Clients
+from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.observe.log import Log

@@ -12,7 +12,7 @@ from node.app.node import Node
 from node.rdb.primitives import FieldExpiry
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
-from node.session.session import Block
+from node.client.session import Block
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
 from node.slot_migration.feed import Feed
 from node.slot_migration.job import Job, State

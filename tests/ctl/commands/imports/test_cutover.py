@@ -15,7 +15,7 @@ from redis import Redis
 from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
-from ctl.execute.import_cutover import SourceWrites
+from ctl.execute.importing.cutover import SourceWrites
 from waiting import PACE_S, wait_until
 
 SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]

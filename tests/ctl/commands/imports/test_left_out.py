@@ -11,7 +11,7 @@ import pytest
 from redis import Redis
 from redis.cluster import RedisCluster
 
-from ctl.execute import import_live
+from ctl.execute.importing import live as import_live
 from programs import program
 from waiting import wait_until
 

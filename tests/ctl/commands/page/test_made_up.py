@@ -12,10 +12,10 @@ import pytest
 import trio
 
 from ctl.commands.dashboard_site import Site
-from ctl.execute.closer import Closer
-from ctl.execute.gate import Gate
-from ctl.execute.observer import Observer
-from ctl.execute.web import listen, port_of, serve
+from ctl.execute.dashboard.details import Closer
+from ctl.execute.dashboard.access import Gate
+from ctl.execute.dashboard.observer import Observer
+from ctl.execute.dashboard.web import listen, port_of, serve
 from ctl.inspection import Inspection, NodeFacts
 from ctl.plan.doctor_facts import Examination, NodeVitals, SampledKey
 from ctl.plan.figures import Figures

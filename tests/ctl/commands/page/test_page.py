@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ctl.execute.processes import send_signal
+from ctl.execute.local.processes import send_signal
 
 COLOURS = """(() => {
   const band = document.getElementById("slots");

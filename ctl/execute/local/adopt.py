@@ -1,0 +1,157 @@
+"""Turns copied nodes into an independent cluster while they are stopped: gives them new ids and addresses.
+
+No node is contacted. New files are written beside the old ones and replace them once all are written.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import secrets
+import shutil
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from ctl.errors import CtlError, UsageError
+from ctl.execute.local import cluster as local
+from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
+from ctl.execute.local.node_conf import relocated
+from ctl.plan.renewal import new_id, own_id, renew
+
+NODES_CONF = "nodes.conf"
+SUFFIX = ".adopted"
+
+
+@dataclass(frozen=True, slots=True)
+class Adopted:
+    """A node with its new id; `place` is its address, or its path if ctl does not start the node."""
+
+    place: str
+    node_id: str
+    former_id: str
+
+
+def adopt_folders(paths: Sequence[Path], name: str | None) -> list[Adopted]:
+    """Adopts nodes that ctl does not start. Each path is a nodes.conf or the directory that contains one.
+
+    The nodes lose all addresses and find each other again once they are introduced. If the files of one
+    cluster are on several machines, use the same `name` on each. Raises CtlError.
+    """
+    name = name or secrets.token_hex(20)
+    files = [path / NODES_CONF if path.is_dir() else path for path in paths]
+    with _held(files) as texts:
+        _replace_all((file, renew(text, name, {})) for file, text in texts.items())
+        ids = [own_id(texts[file]) for file in files]
+    return [Adopted(str(path), new_id(old, name), old) for path, old in zip(paths, ids, strict=True)]
+
+
+def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple[LocalCluster, list[Adopted]]:
+    """Adopts a cluster directory that ctl created; the nodes get `ports`. Raises CtlError."""
+    name = secrets.token_hex(20)
+    nodes = tuple(
+        replace(node, port=port, process=None) for node, port in zip(cluster.nodes, ports, strict=True)
+    )
+    made = replace(cluster, host=host, nodes=nodes, copied_from=None)
+    pairs = list(zip(cluster.nodes, nodes, strict=True))
+    _refuse_strange_directories(cluster, made)
+    files = {node: cluster.node_directory(node) / NODES_CONF for node in cluster.nodes}
+    with _held(files.values()) as texts:
+        ids = {node: own_id(texts[file]) for node, file in files.items()}
+        places = {ids[old]: made.address(new) for old, new in pairs}
+        written = [(file, renew(text, name, places)) for file, text in texts.items()]
+        for old, new in pairs:
+            conf = cluster.conf_path(old)
+            home = made.node_directory(new)
+            written.append((conf, relocated(_read(conf), cluster.address(old), made.address(new), home)))
+        _replace_all(written)
+        _rename(cluster, made)
+    shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # they belong to the original
+    local.save(made)
+    return made, [Adopted(str(made.address(new)), new_id(ids[old], name), ids[old]) for old, new in pairs]
+
+
+def without_data(cluster: LocalCluster) -> list[LocalNode]:
+    """The nodes whose directories hold neither a snapshot nor an append-only file, with or without slots."""
+    homes = {node: cluster.node_directory(node) for node in cluster.nodes}
+    return [node for node, home in homes.items() if not ([*home.glob("*.rdb"), *home.glob("appendonly*")])]
+
+
+@contextmanager
+def _held(files: Iterable[Path]) -> Iterator[dict[Path, str]]:
+    """Locks the files and yields their contents. A running node holds its file's lock. Raises CtlError."""
+    texts: dict[Path, str] = {}
+    owners: dict[str, Path] = {}
+    with ExitStack() as opened:
+        for path in files:
+            try:
+                file = opened.enter_context(path.open("r+", encoding="utf-8", newline=""))
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                texts[path] = file.read()
+            except BlockingIOError:
+                raise CtlError(f"a running node uses {path}", "Stop it first.") from None
+            except FileNotFoundError:
+                raise CtlError(f"there is no {path}", "Copy the complete directories of all nodes.") from None
+            except (OSError, UnicodeDecodeError) as error:
+                raise CtlError(f"cannot use {path}: {error}") from error
+            try:
+                node = own_id(texts[path])
+            except ValueError as error:
+                raise CtlError(f"{path}: {error}") from None
+            if node in owners:
+                raise UsageError(f"{owners[node]} and {path} belong to the same node", "Name each node once.")
+            owners[node] = path
+        yield texts
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text()
+    except OSError as error:
+        raise CtlError(f"cannot read {path}: {error.strerror}") from error
+
+
+def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
+    """Raises CtlError. If there is not enough disk space for all files, none is changed."""
+    fresh: list[tuple[Path, Path]] = []
+    try:
+        for path, text in written:
+            beside = path.with_name(path.name + SUFFIX)
+            fresh.append((beside, path))
+            shutil.copystat(path, _written(beside, text))
+        for beside, path in fresh:
+            beside.replace(path)
+    except OSError as error:
+        for beside, _ in fresh:
+            with suppress(OSError):
+                beside.unlink(missing_ok=True)
+        raise CtlError(f"cannot write {error.filename}: {error.strerror}") from error
+
+
+def _written(path: Path, text: str) -> Path:
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", newline="") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
+    return path
+
+
+def _refuse_strange_directories(old: LocalCluster, new: LocalCluster) -> None:
+    known = {old.node_directory(node) for node in old.nodes}
+    for home in map(new.node_directory, new.nodes):
+        if home not in known and home.exists():
+            raise CtlError(f"{home} already exists and belongs to no node", "Give another --base-port.")
+
+
+def _rename(old: LocalCluster, new: LocalCluster) -> None:
+    """Renames the node directories after their new ports, which may overlap the old ones. Raises CtlError."""
+    homes = zip(map(old.node_directory, old.nodes), map(new.node_directory, new.nodes), strict=True)
+    moving = [(was, was.with_name(was.name + SUFFIX), home) for was, home in homes if was != home]
+    try:
+        for was, between, _ in moving:
+            was.rename(between)
+        for _, between, home in moving:
+            between.rename(home)
+    except OSError as error:
+        raise CtlError(f"cannot rename {error.filename}: {error.strerror}", "Copy it again.") from error

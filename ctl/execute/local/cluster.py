@@ -1,0 +1,545 @@
+"""A local cluster: node processes on this machine, their files, and the record of both.
+
+A primary with replicas and sentinels is handled the same way: its record holds the name that the sentinels
+use for the primary, and marks which nodes are sentinels.
+
+    DIR/cluster.json         the record: what was started, how, and as which process
+    DIR/7000/node.conf       the node's redis.conf, made by ctl; a sentinel's is sentinel.conf
+    DIR/7000/node.log        its log
+    DIR/ctl-journal/         journals of changes, see ctl.execute.journal
+    DIR/authorities.crt      both certificate authorities, while one replaces the other
+    DIR/trial/               a program that is tried before an upgrade, see ctl.execute.local.trial
+    DIR/7000/…               whatever the node keeps: nodes.conf, dump.rdb, appendonlydir
+
+The record is written before anything is started and again after each start, so running processes can be found
+(and removed by `ctl cluster destroy`) even if ctl was killed half-way. Its phases are `creating`, `ready`,
+and `failed` for a creation that stopped with an error and left its logs.
+
+A copy of the directory contains a record that still names the original's processes, ports and paths. So the
+record stores its own directory, and a cluster loaded from a copy has no processes.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import math
+import os
+import shlex
+import shutil
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from ctl.errors import CtlError, UsageError
+from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.local.forerunner import OWN_SERVER, begun
+from ctl.execute.local.node_conf import Directive, directory_of, render, shifted
+from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
+from ctl.execute.tls import TlsOptions
+from ctl.plan.log_lines import parse_line
+from ctl.snapshot import Address
+from node.resp.client import LinkError, ReplyError, TlsFailed
+
+STATE_FILE = "cluster.json"
+JOURNALS = "ctl-journal"
+AUTHORITIES = "authorities.crt"
+TRIAL = "trial"
+FORMAT = 1
+READY_EVERY_S = 0.02
+STOP_TIMEOUT_S = 15.0
+ID_LENGTH_MIN = 4
+_SEE_LOG = "Fatal error loading the DB"
+
+
+@dataclass(frozen=True, slots=True)
+class LocalNode:
+    """One node. `process` is its latest process, running or not. `ran` is the name and version that its
+    server reported. `server` is its start command, if that differs from the cluster's.
+    """
+
+    port: int
+    process: Process | None = None
+    is_sentinel: bool = False
+    server: tuple[str, ...] = ()
+    ran: str = ""
+
+    @property
+    def running(self) -> bool:
+        return self.process is not None and is_running(self.process)
+
+
+@dataclass(frozen=True, slots=True)
+class LocalCluster:
+    """The contents of cluster.json, and the absolute directory it was read from. `watched` is the sentinels'
+    name for the primary, empty for a cluster. `copied_from` is the original's directory, if this is a copy
+    and the original still exists. `sentinel_password` is set if the sentinels' password is not the nodes'.
+    """
+
+    directory: Path
+    host: str
+    server: tuple[str, ...]
+    nodes: tuple[LocalNode, ...]
+    phase: str
+    made_directory: bool
+    credentials: Credentials = field(default=Credentials())
+    watched: str = ""
+    copied_from: Path | None = None
+    sentinel_password: str | None = None
+
+    @property
+    def sentinel_credentials(self) -> Credentials:
+        """The credentials for the sentinels."""
+        return replace(self.credentials, password=self.sentinel_password or self.credentials.password)
+
+    @property
+    def program(self) -> str:
+        """The command that precedes its verbs, for hints."""
+        return "ctl sentinel" if self.watched else "ctl cluster"
+
+    @property
+    def kind(self) -> str:
+        """The kind of deployment, as a phrase for messages."""
+        return "a primary with sentinels" if self.watched else "a cluster"
+
+    @property
+    def servers(self) -> tuple[LocalNode, ...]:
+        """Its nodes without the sentinels."""
+        return tuple(node for node in self.nodes if not node.is_sentinel)
+
+    @property
+    def sentinels(self) -> tuple[LocalNode, ...]:
+        return tuple(node for node in self.nodes if node.is_sentinel)
+
+    def address(self, node: LocalNode) -> Address:
+        return Address(self.host, node.port)
+
+    def node_directory(self, node: LocalNode) -> Path:
+        return self.directory / str(node.port)
+
+    def conf_path(self, node: LocalNode) -> Path:
+        return self.node_directory(node) / ("sentinel.conf" if node.is_sentinel else "node.conf")
+
+    def log_path(self, node: LocalNode) -> Path:
+        return self.node_directory(node) / "node.log"
+
+    def arguments(self, node: LocalNode) -> list[str]:
+        """The command line arguments for the node's program."""
+        return [str(self.conf_path(node)), *(["--sentinel"] if node.is_sentinel else [])]
+
+    @property
+    def addresses(self) -> list[Address]:
+        return [self.address(node) for node in self.nodes]
+
+    @property
+    def running(self) -> list[LocalNode]:
+        return [node for node in self.nodes if node.running]
+
+    def server_of(self, node: LocalNode) -> tuple[str, ...]:
+        """The command that starts the node. Shoal's own nodes run in ctl's current Python environment, since
+        the one that created them may be gone.
+        """
+        server = node.server or self.server
+        return OWN_SERVER if is_own(server) else server
+
+    def with_process(self, port: int, process: Process) -> LocalCluster:
+        nodes = tuple(replace(node, process=process) if node.port == port else node for node in self.nodes)
+        return replace(self, nodes=nodes)
+
+    def with_server(self, port: int, server: tuple[str, ...]) -> LocalCluster:
+        """Makes `server` the start command of the node at `port`. Once all nodes use it, new ones do too."""
+        servers = {node.port: node.server or self.server for node in self.nodes} | {port: server}
+        common = server if set(servers.values()) == {server} else self.server
+        nodes = tuple(
+            replace(node, server=() if servers[node.port] == common else servers[node.port])
+            for node in self.nodes
+        )
+        return replace(self, server=common, nodes=nodes)
+
+    def seen(self, servers: Mapping[Address, str]) -> LocalCluster:
+        """A copy that records the server that each node reported; `servers` is by address."""
+        nodes = tuple(replace(node, ran=servers.get(self.address(node), node.ran)) for node in self.nodes)
+        return replace(self, nodes=nodes)
+
+    def select(self, names: Sequence[str]) -> list[LocalNode]:
+        """The nodes with these ports, addresses, ids or id prefixes; all if `names` is empty. Raises
+        UsageError for an unknown name.
+        """
+        return [self._one(name) for name in names] if names else list(self.nodes)
+
+    def _one(self, name: str) -> LocalNode:
+        for node in self.nodes:
+            if self.address(node).is_called(name):
+                return node
+        by_id = [node for node in self.nodes if self._node_id(node).startswith(name)]
+        if len(name) < ID_LENGTH_MIN or len(by_id) != 1:
+            ports = ", ".join(str(node.port) for node in self.nodes)
+            raise UsageError(f"no node {name} in {self.directory}", f"Its nodes are {ports}.")
+        return by_id[0]
+
+    def _node_id(self, node: LocalNode) -> str:
+        """The node's id, read from its nodes.conf since it may be stopped; empty if there is none."""
+        try:
+            lines = (self.node_directory(node) / "nodes.conf").read_text(errors="replace").splitlines()
+        except OSError:
+            return ""
+        return next((line.partition(" ")[0] for line in lines if "myself" in line), "")
+
+
+def is_own(server: Sequence[str]) -> bool:
+    """Whether the command starts Shoal's own server, in any Python environment."""
+    return tuple(server[1:]) == OWN_SERVER[1:]
+
+
+def server_command(text: str | None) -> tuple[str, ...]:
+    """The command that starts a node: Shoal's, or `text` with its program's full path. Raises UsageError."""
+    if text in (None, "shoal"):
+        return OWN_SERVER
+    try:
+        words = shlex.split(text)
+    except ValueError:
+        raise UsageError(f"--server {text}: unbalanced quotes") from None
+    program = shutil.which(words[0]) if words else None
+    if program is None:
+        raise UsageError(
+            f"--server {text!r}: no such program", "Give the name or path of a server's executable."
+        )
+    return (os.path.abspath(program), *words[1:])
+
+
+def load(directory: Path) -> LocalCluster | None:
+    """The cluster recorded in `directory`, or None. Raises CtlError if the record is unreadable."""
+    directory = directory.absolute()
+    path = directory / STATE_FILE
+    try:
+        record = json.loads(path.read_text())
+        if record["format"] != FORMAT:
+            raise CtlError(
+                f"{path} has format {record['format']}, but this ctl reads format {FORMAT}",
+                "Use a newer ctl.",
+            )
+        copied_from = _original(directory, record)
+        return LocalCluster(
+            directory=directory,
+            host=record["host"],
+            server=tuple(record["server"]),
+            nodes=tuple(
+                LocalNode(
+                    node["port"],
+                    Process(**node["process"]) if node["process"] and not copied_from else None,
+                    node.get("sentinel", False),
+                    tuple(node.get("server", ())),
+                    node.get("ran", ""),
+                )
+                for node in record["nodes"]
+            ),
+            phase=record["phase"],
+            made_directory=record["made_directory"],
+            credentials=_credentials(record["credentials"]),
+            watched=record.get("watched", ""),
+            copied_from=copied_from,
+            sentinel_password=record.get("sentinel_password"),
+        )
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise _cannot("read", str(path), error) from error
+    except (ValueError, KeyError, TypeError) as error:
+        raise CtlError(
+            f"{path} is damaged ({error})", "Stop its nodes by hand, then remove the directory."
+        ) from error
+
+
+def _cannot(what: str, path: str, error: OSError) -> CtlError:
+    return CtlError(f"cannot {what} {path}: {error.strerror}", "--dir names another directory.")
+
+
+def _original(directory: Path, record: dict[str, Any]) -> Path | None:
+    """The original's directory, if the record names another directory that still has a record too."""
+    home = Path(record.get("directory") or _directory_in_conf(directory, record) or directory)
+    if home == directory or not (home / STATE_FILE).exists() or home.samefile(directory):
+        return None
+    return home
+
+
+def _directory_in_conf(directory: Path, record: dict[str, Any]) -> Path | None:
+    """Older records do not name their directory, but the nodes' configuration files do."""
+    for node in record["nodes"]:
+        with suppress(OSError):
+            if home := directory_of((directory / str(node["port"]) / "node.conf").read_text()):
+                return home.parent
+    return None
+
+
+def _credentials(record: dict[str, Any]) -> Credentials:
+    tls = record.get("tls")
+    return Credentials(record["user"], record["password"], TlsOptions(**tls) if tls else None)
+
+
+def save_nodes(cluster: LocalCluster) -> None:
+    """Like `save`, but keeps the recorded credentials: another ctl may be rotating them."""
+    with _recorded(cluster) as now:
+        save(replace(cluster, credentials=now.credentials, sentinel_password=now.sentinel_password))
+
+
+def save_credentials(cluster: LocalCluster) -> None:
+    """Records only the credentials: another ctl may be starting nodes."""
+    with _recorded(cluster) as now:
+        save(replace(now, credentials=cluster.credentials, sentinel_password=cluster.sentinel_password))
+
+
+@contextmanager
+def _recorded(cluster: LocalCluster) -> Iterator[LocalCluster]:
+    """The record as it is now, under a lock. Raises CtlError."""
+    path = cluster.directory / STATE_FILE
+    if not path.exists():
+        yield cluster
+        return
+    try:
+        while True:
+            with path.open("r+") as file:
+                fcntl.flock(file, fcntl.LOCK_EX)
+                if os.path.samestat(os.fstat(file.fileno()), path.stat()):  # else it was replaced meanwhile
+                    yield load(cluster.directory) or cluster
+                    return
+    except OSError as error:
+        raise _cannot("write", str(path), error) from error
+
+
+def save(cluster: LocalCluster) -> None:
+    """Writes the record atomically and for its owner only, since it may hold a password. Raises CtlError."""
+    record = {
+        "format": FORMAT,
+        "phase": cluster.phase,
+        "directory": str(cluster.directory),
+        "host": cluster.host,
+        "server": cluster.server,
+        "made_directory": cluster.made_directory,
+        "credentials": asdict(cluster.credentials),
+        **({"watched": cluster.watched} if cluster.watched else {}),
+        **({"sentinel_password": cluster.sentinel_password} if cluster.sentinel_password else {}),
+        "nodes": [
+            {
+                "port": node.port,
+                "process": asdict(node.process) if node.process else None,
+                **({"sentinel": True} if node.is_sentinel else {}),
+                **({"server": node.server} if node.server else {}),
+                **({"ran": node.ran} if node.ran else {}),
+            }
+            for node in cluster.nodes
+        ],
+    }
+    path = cluster.directory / STATE_FILE
+    temporary = path.with_suffix(".tmp")
+    try:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+            file.write(json.dumps(record, indent=1) + "\n")
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.rename(path)
+    except OSError as error:
+        raise _cannot("write", str(path), error) from error
+
+
+def prepare(
+    directory: Path,
+    host: str,
+    ports: Iterable[int],
+    server: Sequence[str],
+    directives: Sequence[Directive],
+    credentials: Credentials,
+) -> LocalCluster:
+    """Makes the directories, each node's node.conf, and the record; starts nothing. Raises CtlError."""
+    directory = directory.absolute()
+    nodes = tuple(LocalNode(port) for port in ports)
+    made_directory = not directory.exists()
+    cluster = LocalCluster(directory, host, tuple(server), nodes, "creating", made_directory, credentials)
+
+    def text_of(node: LocalNode) -> str:
+        own = shifted(directives, node.port - nodes[0].port)
+        return render(host, node.port, cluster.node_directory(node), own, credentials.tls)
+
+    lay_out(cluster, text_of)
+    return cluster
+
+
+def lay_out(cluster: LocalCluster, text_of: Callable[[LocalNode], str]) -> None:
+    """Creates the files of a new cluster; `text_of` returns each node's configuration.
+
+    Raises CtlError if a node's directory already exists or cannot be created.
+    """
+    for node in cluster.nodes:
+        if cluster.node_directory(node).exists():
+            raise CtlError(
+                f"{cluster.node_directory(node)} already exists and belongs to no cluster that ctl knows",
+                "Give another --dir, or move it away.",
+            )
+    try:
+        cluster.directory.mkdir(parents=True, exist_ok=True)
+        save(cluster)
+    except OSError as error:
+        raise _cannot("make", error.filename, error) from error
+    for node in cluster.nodes:
+        write_conf(cluster, node, text_of(node))
+
+
+def write_conf(cluster: LocalCluster, node: LocalNode, text: str) -> None:
+    """Creates the node's directory and configuration file. The file is for its owner only, since it may hold
+    a password. Raises CtlError.
+    """
+    try:
+        cluster.node_directory(node).mkdir(mode=0o750, exist_ok=True)
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
+        with open(os.open(cluster.conf_path(node), flags, 0o600), "w") as file:
+            file.write(text)
+    except OSError as error:
+        raise _cannot("make", error.filename, error) from error
+
+
+def refuse_copy(cluster: LocalCluster) -> None:
+    """Raises CtlError for a copy: acting on it would affect the original's nodes and files."""
+    if cluster.copied_from is None:
+        return
+    where = f"--dir {shlex.quote(str(cluster.directory))}"
+    adopt = "" if cluster.watched else f"`ctl cluster adopt-copy {where}` turns it into a separate cluster. "
+    raise CtlError(
+        f"{cluster.directory} is a copy of {cluster.copied_from}, with the IDs and ports of its nodes",
+        f"{adopt}`{cluster.program} destroy {where}` removes only the copy.",
+    )
+
+
+def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
+    """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
+    refuse_copy(cluster)
+    chosen = {node.port: server or cluster.server_of(node) for node in nodes}
+    for node in nodes:
+        if chosen[node.port] != (node.server or cluster.server):
+            cluster = cluster.with_server(node.port, chosen[node.port])
+    own = [node for node in nodes if chosen[node.port] == OWN_SERVER]
+    program = OWN_SERVER[0]
+    try:
+        if len(own) > 1:
+            cluster = _launch_together(cluster, own)
+            nodes = [node for node in nodes if node not in own]
+        for node in nodes:
+            program = chosen[node.port][0]
+            command = [*chosen[node.port], *cluster.arguments(node)]
+            cluster = cluster.with_process(node.port, spawn(command, cluster.log_path(node)))
+            save_nodes(cluster)
+    except OSError as error:
+        raise CtlError(f"cannot start {program}: {error.strerror}") from error
+    return cluster
+
+
+def _launch_together(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
+    """Forks the nodes from one process, since loading Python and the modules is most of a start's cost."""
+    with spawn_forks(begun(), list(map(cluster.arguments, nodes)), cluster.log_path(nodes[0])) as processes:
+        for node, process in zip(nodes, processes, strict=True):
+            cluster = cluster.with_process(node.port, process)
+        save_nodes(cluster)
+    return cluster
+
+
+async def wait_ready(
+    cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet, *, timeout_s: float = math.inf
+) -> None:
+    """Returns once every node answers and has loaded its data. Loading does not count towards the time-out.
+
+    Raises CtlError, with the node's last log line, if a node has exited.
+    """
+    await concurrently(partial(_wait_ready, cluster, node, fleet, timeout_s) for node in nodes)
+
+
+async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, timeout_s: float) -> None:
+    deadline_s = trio.current_time() + timeout_s
+    while trio.current_time() <= deadline_s:
+        # Checked first: if the node could not bind its port, another process may be answering there.
+        if not node.running:
+            pid = node.process.pid if node.process else 0
+            raise CtlError(
+                f"node {node.port} exited at start-up: {last_words(cluster.log_path(node), pid)}",
+                f"Its log is {cluster.log_path(node)}.",
+            )
+        try:
+            await fleet.call(cluster.address(node), "PING")
+            return
+        except TlsFailed as error:
+            raise CtlError(
+                f"node {node.port} runs, but {error.reason}",
+                "Do --cacert and --cert match its certificate?",
+            ) from None
+        except LinkError:
+            pass
+        except ReplyError as error:
+            if error.code != "LOADING":
+                return
+            deadline_s = trio.current_time() + timeout_s
+        await trio.sleep(READY_EVERY_S)
+    raise CtlError(f"node {node.port} does not answer {timeout_s:g} s after its start")
+
+
+async def stop(
+    nodes: Sequence[LocalNode], *, timeout_s: float = STOP_TIMEOUT_S, kill: bool = False
+) -> list[int]:
+    """Sends SIGTERM, then SIGKILL if `kill`; returns the ids of the processes that are still running.
+
+    Sentinels are stopped first, or they would promote a replica when the primary exits.
+    """
+    left: list[Process] = []
+    for is_sentinel in (True, False):
+        ending = [node.process for node in nodes if node.process and node.is_sentinel is is_sentinel]
+        left += await terminate(ending, timeout_s=timeout_s, kill=kill)
+    return [process.pid for process in left]
+
+
+async def sweep(cluster: LocalCluster) -> None:
+    """Kills and removes any leftovers of a trial."""
+    directory = cluster.directory / TRIAL
+    if (left := load(directory)) is not None:
+        await stop(left.nodes, timeout_s=0, kill=True)
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+def remove(cluster: LocalCluster) -> None:
+    """Removes the files that `prepare` created, and all in the nodes' directories. Raises CtlError."""
+    try:
+        for node in cluster.nodes:
+            home = cluster.node_directory(node)
+            if home.is_dir() and not home.is_symlink():
+                shutil.rmtree(home)
+        shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)
+        (cluster.directory / AUTHORITIES).unlink(missing_ok=True)
+        (cluster.directory / STATE_FILE).unlink(missing_ok=True)
+        (cluster.directory / STATE_FILE).with_suffix(".tmp").unlink(missing_ok=True)
+        if cluster.made_directory:
+            # If the directory is not empty, it holds files that are not ours, and they stay.
+            with suppress(OSError):
+                cluster.directory.rmdir()
+    except OSError as error:
+        raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
+
+
+def last_words(log: Path, pid: int) -> str:
+    """The last log message of a process that has exited, without the time stamp."""
+    try:
+        lines = [line.strip() for line in log.read_text(errors="replace").splitlines() if line.strip()]
+    except OSError:
+        lines = []
+    if not lines:
+        return "its log is empty"
+    last = parse_line(lines[-1])
+    if last is not None and last.pid < pid:
+        return "it has logged nothing"  # the line is from an earlier start; children have greater ids
+    if lines[-1].startswith("[") or _SEE_LOG in lines[-1]:
+        # An unreadable data file: after the reason comes a report of what was read, or a generic line.
+        warnings = (line.message for line in map(parse_line, reversed(lines)) if line and line.is_warning)
+        return next((message for message in warnings if _SEE_LOG not in message), lines[-1])
+    # A fatal error in the configuration names the directive on the line before.
+    if len(lines) > 1 and lines[-2].startswith(">>>"):
+        return f"{lines[-2].removeprefix('>>>').strip()}: {lines[-1]}"
+    return lines[-1] if last is None else last.message

@@ -1,0 +1,143 @@
+"""Adds a node to a local cluster, or removes one. A new node gets the same directives as the others."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from ctl.errors import CtlError
+from ctl.execute.local import cluster as local
+from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.node_conf import Directive, quoted, render, shifted
+from ctl.execute.local.node_files import read_directives, users_file
+from ctl.execute.local.ports import CLUSTER, SENTINELS, SERVERS, taken
+from ctl.plan.passwords import NODES
+
+# Directives that `render` writes itself, or that are specific to one node.
+OF_ONE_NODE = frozenset(
+    (
+        "port", "bind", "tls-port", "unixsocket", "dir", "logfile", "pidfile", "daemonize",
+        "cluster-enabled", "cluster-config-file", "cluster-port", "cluster-announce-ip",
+        "cluster-announce-port", "cluster-announce-tls-port", "cluster-announce-bus-port",
+        "cluster-announce-hostname", "replicaof", "replica-announce-ip", "repl-diskless-sync-delay",
+    )
+)  # fmt: skip
+
+
+def next_port(cluster: LocalCluster, *, is_sentinel: bool = False) -> int:
+    """The first free port above those of the servers, or of the sentinels. Raises CtlError if none is."""
+    use = CLUSTER if not cluster.watched else SENTINELS if is_sentinel else SERVERS
+    kin = cluster.sentinels if is_sentinel else cluster.servers
+    for port in range(max((node.port for node in kin), default=use.default - 1) + 1, use.port_max + 1):
+        if (
+            not taken(cluster.host, port, 1, has_bus=use.has_bus)
+            and not (cluster.directory / str(port)).exists()
+        ):
+            return port
+    raise CtlError(f"no free port above those of the cluster in {cluster.directory}")
+
+
+def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = ()) -> LocalCluster:
+    """Ensures that a node runs at `port`, creating and starting it as needed; returns the updated cluster.
+
+    A new node copies another's directives and ACL users, except the users in `without`. Raises CtlError.
+    """
+    node = next((node for node in cluster.nodes if node.port == port), None)
+    if node is None:
+        node = LocalNode(port)
+        home = cluster.node_directory(node)
+        directives = shifted(common_directives(cluster, without), port - pattern(cluster).port)
+        local.write_conf(cluster, node, render(cluster.host, port, home, directives, cluster.credentials.tls))
+        copy_users(cluster, home, without)
+        cluster = replace(cluster, nodes=(*cluster.nodes, node))
+        local.save(cluster)
+    return cluster if node.running else local.launch(cluster, [node])
+
+
+def pattern(cluster: LocalCluster) -> LocalNode:
+    """The template for a new node: preferably one that is running and uses the cluster's default server."""
+    servers = [node for node in cluster.nodes if not node.is_sentinel]
+    return max(servers, key=lambda node: (node.running, not node.server))
+
+
+def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Iterator[Directive]:
+    """The template's directives, except node-specific ones and the users in `without`. Raises CtlError."""
+    node = pattern(cluster)
+    home, directives = cluster.node_directory(node), read_directives(cluster.conf_path(node))
+    users = users_file(home, directives)
+    for name, value in directives:
+        if name == "aclfile" and users is not None and users.is_relative_to(home):
+            yield name, quoted(str(users.relative_to(home)))
+        elif name not in OF_ONE_NODE and not (name == "user" and value.partition(" ")[0] in without):
+            yield name, value
+
+
+def copy_users(cluster: LocalCluster, home: Path, without: Sequence[str]) -> None:
+    """Gives a new node a copy of the template's ACL file, if that has its own. Raises CtlError."""
+    node = pattern(cluster)
+    theirs = cluster.node_directory(node)
+    path = users_file(theirs, read_directives(cluster.conf_path(node)))
+    if path is None or not path.is_relative_to(theirs):
+        return
+    try:
+        lines = [
+            line
+            for line in path.read_text().splitlines()
+            if line.split()[1:2] not in [[name] for name in without]
+        ]
+        target = home / path.relative_to(theirs)
+        target.touch(mode=0o600)
+        target.write_text("\n".join([*lines, ""]))
+    except OSError as error:
+        raise CtlError(f"cannot copy {path}: {error.strerror}") from error
+
+
+async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCluster:
+    """Stops the node at `port`; with `remove`, also deletes its files and its entry in the record.
+
+    Raises CtlError if the process cannot be stopped.
+    """
+    node = next((node for node in cluster.nodes if node.port == port), None)
+    if node is None:
+        return cluster
+    if left := await local.stop([node], kill=True):
+        raise CtlError(f"cannot stop process {left[0]}")
+    if not remove:
+        return cluster
+    home = cluster.node_directory(node)
+    try:
+        if home.is_dir() and not home.is_symlink():
+            shutil.rmtree(home)
+    except OSError as error:
+        raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
+    cluster = replace(cluster, nodes=tuple(each for each in cluster.nodes if each.port != port))
+    local.save(cluster)
+    return cluster
+
+
+def with_files(cluster: LocalCluster, changed: Mapping[str, str]) -> LocalCluster:
+    """Updates the record: if ctl shares TLS files with the nodes, it uses their new files from now on."""
+    tls = cluster.credentials.tls
+    assert tls is not None, "it speaks TLS"
+    tls = replace(
+        tls,
+        ca_file=changed.get(tls.ca_file or "", tls.ca_file),
+        certificate=changed.get(tls.certificate or "", tls.certificate),
+        key=changed.get(tls.key or "", tls.key),
+    )
+    cluster = replace(cluster, credentials=replace(cluster.credentials, tls=tls))
+    local.save_credentials(cluster)
+    return cluster
+
+
+def with_password(cluster: LocalCluster, password: str, kind: str = NODES) -> LocalCluster:
+    """Records the password that ctl uses from now on for the nodes, or for the SENTINELS."""
+    of_sentinels = cluster.sentinel_credentials.password if kind == NODES else password
+    if kind == NODES:
+        cluster = replace(cluster, credentials=replace(cluster.credentials, password=password or None))
+    is_same = not cluster.watched or of_sentinels == cluster.credentials.password
+    cluster = replace(cluster, sentinel_password=None if is_same else of_sentinels)
+    local.save_credentials(cluster)
+    return cluster

@@ -1,0 +1,158 @@
+"""Prepares a local node's files to be read by a different server program from the one that wrote them."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+import trio
+
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import refused
+from ctl.execute.local.node_conf import Directive
+from ctl.plan.users import understood
+from ctl.snapshot import Address
+from node.resp.client import LinkError, ReplyError
+
+ASIDE = "set-aside"
+COPIES_MAX = 5
+LOOK_EVERY_S = 0.05
+_DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof"}
+
+
+def read_directives(path: Path) -> list[Directive]:
+    """The directives of a node.conf, in order. Raises CtlError."""
+    lines = [line.strip() for line in read_text(path).splitlines()]
+    pairs = [line.partition(" ") for line in lines if line and not line.startswith("#")]
+    return [(name.lower(), value.strip()) for name, _, value in pairs]
+
+
+def users_file(home: Path, directives: Sequence[Directive]) -> Path | None:
+    """Where the node keeps its users; None where they are in its node.conf."""
+    name = dict(directives).get("aclfile", "").strip("\"'")
+    return home / name if name else None
+
+
+def translate(paths: Iterable[Path], server: str) -> None:
+    """Rewrites the ACL users in these files with rules that `server` understands. Raises CtlError."""
+    for path in paths:
+        text = read_text(path)
+        if (new := understood(text, server)) != text:
+            put(path, new)
+
+
+def read_text(path: Path) -> str:
+    """Raises CtlError."""
+    try:
+        return path.read_text()
+    except OSError as error:
+        raise CtlError(f"cannot read {path}: {error.strerror}") from error
+
+
+def put(path: Path, text: str) -> None:
+    """Atomically replaces an existing file, keeping its permissions. Raises CtlError."""
+    temporary = path.with_name(path.name + ".tmp")
+    try:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+            file.write(text)
+        temporary.chmod(path.stat().st_mode & 0o777)
+        temporary.replace(path)
+    except OSError as error:
+        raise CtlError(f"cannot write {path}: {error.strerror}") from error
+
+
+def data_files(directives: Sequence[Directive]) -> list[str]:
+    """The names under which a node keeps its data, in its directory."""
+    given = dict(directives)
+    return [given.get(name, usual).strip("\"'") for name, usual in _DATA.items()]
+
+
+async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, names: Sequence[str]) -> None:
+    """Saves and copies the data files that the running node would load if it started now. Raises CtlError."""
+    try:
+        await fleet.call(node, "BGSAVE", "SCHEDULE")
+        while b"rdb_bgsave_in_progress:1" in (info := await _persistence(fleet, node)):
+            await trio.sleep(LOOK_EVERY_S)
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    except ReplyError as error:
+        raise refused(node, "BGSAVE", error) from error
+    if b"rdb_last_bgsave_status:ok" not in info:
+        raise CtlError(f"{node} cannot save its data", "`ctl cluster doctor` says more.")
+    for name in names:
+        await trio.to_thread.run_sync(_copy, source / name, target / name)
+
+
+async def _persistence(fleet: Fleet, node: Address) -> bytes:
+    reply = await fleet.call(node, "INFO", "persistence")
+    return reply if isinstance(reply, bytes) else b""
+
+
+def _copy(source: Path, target: Path) -> None:
+    """Retries, because the files of an append-only directory come and go during a rewrite."""
+    for left in reversed(range(COPIES_MAX)):
+        try:
+            if source.is_dir():
+                shutil.rmtree(target, ignore_errors=True)
+                shutil.copytree(source, target)
+            elif source.exists():
+                shutil.copyfile(source, target)
+            return
+        except OSError as error:
+            if not left:
+                raise CtlError(f"cannot copy {source}: {error}") from error
+
+
+class DataFiles:
+    """The data files of a replica. One server program may be unable to read another's files; they are then
+    set aside, and the node does a full sync from its primary.
+
+    The methods raise CtlError.
+    """
+
+    def __init__(self, home: Path, names: Sequence[str]) -> None:
+        self._home = home
+        self._aside = home / ASIDE
+        self._names = names
+
+    def set_aside(self) -> bool:
+        """Returns whether there were any files. A second call keeps the files that the first set aside."""
+        there = [name for name in self._names if (self._home / name).exists()]
+        if there and self._aside.exists():
+            self._remove(there)
+        elif there:
+            self._move(there, self._home, self._aside)
+        return bool(there)
+
+    def bring_back(self) -> None:
+        """Restores the files that were set aside, if any."""
+        if self._aside.exists():
+            self._remove([name for name in self._names if (self._home / name).exists()])
+            self._move([path.name for path in self._aside.iterdir()], self._aside, self._home)
+            self.forget()
+
+    def forget(self) -> None:
+        """Deletes the files that were set aside, once the node has its primary's data."""
+        shutil.rmtree(self._aside, ignore_errors=True)
+
+    def _move(self, names: Sequence[str], source: Path, target: Path) -> None:
+        try:
+            target.mkdir(mode=0o750, exist_ok=True)
+            for name in names:
+                (source / name).rename(target / name)
+        except OSError as error:
+            raise CtlError(f"cannot move {error.filename}: {error.strerror}") from error
+
+    def _remove(self, names: Sequence[str]) -> None:
+        try:
+            for name in names:
+                path = self._home / name
+                if path.is_dir() and not path.is_symlink():
+                    shutil.rmtree(path)
+                else:
+                    path.unlink()
+        except OSError as error:
+            raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error

@@ -1,0 +1,116 @@
+"""Starts background processes that outlive ctl, and recognises them later.
+
+A process id alone is not enough: the system eventually reuses it, and a signal meant for a node would hit
+another process. So a process is identified by its id and its `birth`: the boot id and its start time in that
+boot, in clock ticks (field 22 of /proc/PID/stat). A zombie counts as gone.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from subprocess import DEVNULL, Popen
+
+import trio
+
+from ctl.execute.local.forerunner import Forking
+
+LOOK_EVERY_S = 0.02
+KILL_TIMEOUT_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    pid: int
+    birth: str
+
+
+def spawn(command: Sequence[str], log: Path) -> Process:
+    """Starts `command` in a session of its own; what it prints is appended to `log`. Raises OSError."""
+    with open(log, "ab", opener=partial(os.open, mode=0o640)) as output:
+        process = Popen(command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True)
+    process.returncode = 0  # it outlives us, so Popen need not warn that nobody has waited for it
+    return Process(process.pid, _birth(process.pid) or "")
+
+
+@contextmanager
+def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> Iterator[list[Process]]:
+    """Makes `forking` fork one process for each node's arguments; see node.app.together.
+
+    The nodes start when the block ends. They exit instead if the block raises or this process dies, so no
+    node runs that the block has not recorded. The standard error of `forking` is appended to `log`.
+    Raises OSError.
+    """
+    process, complaints = forking
+    assert process.stdin is not None
+    assert process.stdout is not None
+    try:
+        with process, process.stdin, process.stdout:
+            with suppress(BrokenPipeError):  # it has exited; its standard error says why
+                words = (word for arguments in nodes for word in arguments)
+                process.stdin.write(b"".join(os.fsencode(word) + b"\0" for word in words) + b"\0")
+            pids = [int(process.stdout.readline() or 0) for _ in nodes]
+            yield [Process(pid, _birth(pid) or "") for pid in pids]
+            with suppress(BrokenPipeError):  # all the nodes have already exited
+                process.stdin.write(bytes(len(nodes)))
+    finally:
+        with (
+            open(complaints, "rb") as told,
+            open(log, "ab", opener=partial(os.open, mode=0o640)) as output,
+        ):
+            told.seek(0)
+            output.write(told.read())
+
+
+def is_running(process: Process) -> bool:
+    with suppress(ChildProcessError):
+        os.waitpid(process.pid, os.WNOHANG)
+    return process.birth != "" and _birth(process.pid) == process.birth
+
+
+def send_signal(process: Process, number: signal.Signals) -> None:
+    """Signals the process only if it is still the same one."""
+    if is_running(process):
+        with suppress(ProcessLookupError):
+            os.kill(process.pid, number)
+
+
+async def terminate(processes: Iterable[Process], *, timeout_s: float, kill: bool) -> list[Process]:
+    """SIGTERM, then waits until all are gone; returns those that still run after `timeout_s`.
+
+    With `kill`, the remaining ones then get SIGKILL and are waited for.
+    """
+    waiting = [process for process in processes if is_running(process)]
+    for process in waiting:
+        send_signal(process, signal.SIGTERM)
+    waiting = await _wait_gone(waiting, timeout_s)
+    if waiting and kill:
+        for process in waiting:
+            send_signal(process, signal.SIGKILL)
+        waiting = await _wait_gone(waiting, KILL_TIMEOUT_S)
+    return waiting
+
+
+async def _wait_gone(processes: list[Process], timeout_s: float) -> list[Process]:
+    deadline = trio.current_time() + timeout_s
+    while processes := [process for process in processes if is_running(process)]:
+        if trio.current_time() >= deadline:
+            return processes
+        await trio.sleep(LOOK_EVERY_S)
+    return []
+
+
+def _birth(pid: int) -> str | None:
+    try:
+        stat = Path(f"/proc/{pid}/stat").read_text()
+        boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    # The name, field 2, is in parentheses and may contain anything, including spaces and parentheses.
+    state, *fields = stat.rpartition(")")[2].split()
+    return None if state in "ZX" else f"{boot}:{fields[18]}"

@@ -1,0 +1,80 @@
+"""Starts nodes of a local cluster again."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import trio
+
+from ctl.errors import CtlError
+from ctl.execute.local import cluster as local
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather, gather_only
+from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.versions import note_versions
+from ctl.plan.create import meet_command
+from ctl.plan.findings.nodes import moved
+from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting, first_unmet
+from ctl.snapshot import ClusterSnapshot, NodeView
+from ctl.text import count
+
+LOOK_EVERY_S = 0.05
+
+
+async def start_nodes(
+    cluster: LocalCluster, nodes: Sequence[LocalNode], on_event: OnEvent, *, timeout_s: float
+) -> ClusterSnapshot:
+    """Starts `nodes`; returns once every running node reports cluster_state:ok and replicas are in sync.
+
+    Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
+    """
+    missing = "they do not answer"
+    try:
+        with trio.fail_after(timeout_s):
+            started_at = trio.current_time()
+            title = f"start {count(len(nodes), 'node')}"
+            on_event(StageStarted(title))
+            cluster = local.launch(cluster, nodes)
+            started = [node for node in cluster.nodes if node.port in {wanted.port for wanted in nodes}]
+            async with Fleet(cluster.credentials) as fleet:
+                await local.wait_ready(cluster, started, fleet)
+                on_event(StageDone(title, round((trio.current_time() - started_at) * 1000)))
+                on_event(StageStarted("agree"))
+                running = [cluster.address(node) for node in cluster.running]
+                looked = await gather_only(fleet, running, "replication")
+                await _introduce_moved(fleet, looked)
+                while unmet := _unmet(looked):
+                    missing = unmet
+                    on_event(Waiting(missing))
+                    await trio.sleep(LOOK_EVERY_S)
+                    looked = await gather_only(fleet, running, "replication")
+                snapshot = await gather(fleet, running)
+                note_versions(cluster, snapshot, on_event)
+                return snapshot
+    except trio.TooSlowError:
+        raise CtlError(
+            f"the nodes are running, but after {timeout_s:g} s {missing}",
+            "`ctl cluster check` says what is wrong.",
+        ) from None
+
+
+async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
+    """Reintroduces nodes that still look for each other at old addresses."""
+    for view in snapshot.views:
+        for member in moved(snapshot, view):
+            assert member.view is not None, "it answers"
+            await fleet.call(view.address, *meet_command(member.view))
+
+
+def _behind(view: NodeView, snapshot: ClusterSnapshot) -> bool:
+    """Whether the node is a replica whose primary is running but whose link to it is not up."""
+    running = {each.myself.node_id for each in snapshot.views}
+    return view.myself.primary_id in running and view.info.get("master_link_status") != "up"
+
+
+def _unmet(snapshot: ClusterSnapshot) -> str | None:
+    return first_unmet(
+        [f"{address} does not answer ({reason})" for address, reason in snapshot.unreachable.items()]
+        + [f"{view.address} says cluster_state:fail" for view in snapshot.views if not view.state_ok]
+        + [f"{view.address} is still synchronising" for view in snapshot.views if _behind(view, snapshot)]
+    )

@@ -1,0 +1,265 @@
+"""Runs the moves of a change in groups of slots; moves from different sources run concurrently.
+
+The journal records each group's slots before it starts, and Ctrl-C takes effect between groups. A primary is
+the source of only one group at a time, since it blocks while it sends. Groups from different sources to one
+target do overlap. At the end of a move, all reachable nodes must agree on the owner of its slots.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from ctl.errors import UnreachableError
+from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
+from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
+from ctl.execute.slots.estimate import count_keys
+from ctl.execute.fleet import concurrently
+from ctl.execute.site import Site, addresses, primary_addresses
+from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed, groups, route_between
+from ctl.plan.change import Move
+from ctl.plan.progress import Progress
+from ctl.plan.room import may_evict
+from ctl.snapshot import ClusterSnapshot
+from ctl.text import count
+from gossip.slots import SlotSet
+
+ATOMIC_GROUP_SLOTS = 1024
+ATOMIC_GROUP_KEYS = 200_000
+GROUP_KEYS = 5_000
+TELL_EVERY_S = 0.1
+
+OnGroup = Callable[[Sequence[int]], None]
+
+
+class Meter:
+    """Adds up what was moved, and reports progress periodically."""
+
+    def __init__(
+        self,
+        slots: int,
+        keys: int | None,
+        size_bytes: int | None,
+        on_progress: Callable[[Progress], None],
+    ) -> None:
+        self._totals = (slots, keys, size_bytes)
+        self._started = trio.current_time()
+        self._told = 0.0
+        self.slots = self.keys = self.size_bytes = 0
+        self.atomic_slots = 0
+        self.longest_pause_ms: float | None = None
+        self._on_progress = on_progress
+
+    def expect(self, slots: int) -> None:
+        """Sets the number of slots that a resumed change has left to move; their key count is unknown."""
+        self._totals = (slots, None, None)
+
+    @property
+    def done(self) -> str:
+        """`120 of 2,000 slots`."""
+        return f"{self.slots:,} of {count(max(self._totals[0], self.slots), 'slot')}"
+
+    def add(self, moved: Moved) -> None:
+        self.slots += moved.slots
+        self.keys += moved.keys
+        self.size_bytes += moved.size_bytes
+        if moved.pause_ms is not None:
+            self.longest_pause_ms = max(self.longest_pause_ms or 0.0, moved.pause_ms)
+        now = trio.current_time()
+        if now - self._told >= TELL_EVERY_S or self.slots == self._totals[0]:
+            self._told = now
+            self._on_progress(self.progress())
+
+    def progress(self) -> Progress:
+        slots, keys, size_bytes = self._totals
+        return Progress(
+            slots_done=self.slots,
+            slots_total=max(slots, self.slots),
+            keys_done=self.keys,
+            keys_total=keys,
+            bytes_done=self.size_bytes,
+            bytes_total=size_bytes,
+            elapsed_s=trio.current_time() - self._started,
+            longest_pause_ms=self.longest_pause_ms,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Numbered:
+    """A move and its number in the plan."""
+
+    number: int
+    move: Move
+
+
+class Movers:
+    """Moves slots by a method that both source and target support.
+
+    `resumed`: a ctl was stopped in the middle of these moves. `backward`: the moves are being undone.
+    """
+
+    def __init__(self, site: Site, meter: Meter, *, resumed: bool, backward: bool) -> None:
+        self._site = site
+        self._meter = meter
+        self._resumed = resumed
+        self._backward = backward
+
+    async def run(
+        self,
+        moves: Sequence[Numbered],
+        on_group: Callable[[int, Sequence[int]], None],
+        on_done: Callable[[int], None],
+    ) -> None:
+        """Runs all moves, concurrently for different sources. Raises CtlError."""
+        primaries = primary_addresses(await self._site.look())
+
+        def mover_for(on_moved: Callable[[Moved], None]) -> Mover:
+            site = self._site
+            return Mover(site.fleet, primaries, site.credentials, on_moved, guard=site.guard)
+
+        mover = mover_for(self._meter.add)
+        # In a rollback, a half-moved slot is first moved completely, and only the move back is counted.
+        completer = mover_for(lambda _: None) if self._backward else mover
+        by_giver: dict[str, list[Numbered]] = {}
+        for each in moves:
+            by_giver.setdefault(each.move.target if self._backward else each.move.source, []).append(each)
+
+        async def in_turn(queue: list[Numbered]) -> None:
+            for each in queue:
+                await self._one(mover, completer, each.move, partial(on_group, each.number))
+                on_done(each.number)
+
+        await concurrently(partial(in_turn, queue) for queue in by_giver.values())
+
+    async def _one(self, mover: Mover, completer: Mover, move: Move, on_group: OnGroup) -> None:
+        snapshot = await self._site.look()
+        if self._resumed:
+            unfinished = self._left(snapshot, move)
+            completed = await self._complete(snapshot, completer, move, on_group)
+            snapshot = await self._site.look()
+            by_nodes = unfinished - self._left(snapshot, move) - completed
+            self._meter.add(Moved(slots=len(by_nodes)))
+        giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
+        owner = self._site.primary(snapshot, taker).node_id
+        if left := self._left(snapshot, move):
+            route = route_between(snapshot, self._site.primary(snapshot, giver).node_id, owner)
+            ends = (route.source, route.target)
+            # An atomic import fails rather than evict, so a cache that is meant to evict gets single keys.
+            evicts = self._site.ignore_maxmemory and may_evict(snapshot, owner)
+            atomic = await mover_class(self._site.fleet, ends) if self._site.atomic and not evicts else None
+            if atomic is not None:
+                await self._atomically(atomic, route, left, on_group, move.key_bytes)
+            else:
+                await self._by_migrate(route, mover, left, on_group, move.key_bytes)
+        nodes, owners = addresses(snapshot), dict.fromkeys(move.slots, owner)
+        await agreed(self._site.fleet, nodes, owners, self._site.say)
+
+    def left(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> int:
+        """How many slots are still to be moved."""
+        return sum(len(self._left(snapshot, move)) for move in moves)
+
+    def remaining(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> list[Move]:
+        """What is still to be moved between the present primaries, in the direction of this run."""
+        found = []
+        for move in moves:
+            with suppress(UnreachableError):  # as in `_left`; a node that is down fails the move itself
+                ends = [self._site.primary(snapshot, node).node_id for node in (move.source, move.target)]
+                giver, taker = reversed(ends) if self._backward else ends
+                found.append(Move(giver, taker, self._left(snapshot, move)))
+        return found
+
+    def _left(self, snapshot: ClusterSnapshot, move: Move) -> SlotSet:
+        try:
+            owner = self._site.primary(snapshot, move.source if self._backward else move.target)
+        except UnreachableError:  # it has not joined yet, or became a replica when it had no slot left
+            return move.slots
+        return move.slots - settled_slots(snapshot, move.slots, owner.node_id)
+
+    async def _complete(
+        self, snapshot: ClusterSnapshot, mover: Mover, move: Move, on_group: OnGroup
+    ) -> SlotSet:
+        """Finishes the running jobs and open slots that a stopped ctl left. Returns the slots that `mover`
+        has moved.
+        """
+        source, target = snapshot.member(move.source), snapshot.member(move.target)
+        if target is not None and target.view is not None:
+            imports = ImportMover(self._site.fleet, guard=self._site.guard)
+            if await knows_atomic(self._site.fleet, (target.view.address,), IMPORT):
+                await imports.finish(target.view.address, move.slots, cancel=self._backward)
+        if source is not None and source.view is not None:
+            atomic = AtomicMover(self._site.fleet, guard=self._site.guard)
+            if await knows_atomic(self._site.fleet, (source.view.address,)):
+                await atomic.finish(source.view.address, move.slots, cancel=self._backward)
+        opened = move.slots & open_slots(snapshot)
+        if not opened:
+            return opened
+        ends = [self._site.primary(snapshot, node).node_id for node in (move.source, move.target)]
+        route = route_between(snapshot, ends[0], ends[1])
+        for group in groups(opened):
+            await trio.lowlevel.checkpoint()
+            with trio.CancelScope(shield=True):
+                on_group(group)
+                await mover.move(route, group, resumed=True)
+        return opened
+
+    async def _by_migrate(
+        self, route: Route, mover: Mover, slots: SlotSet, on_group: OnGroup, key_bytes: float
+    ) -> None:
+        counts = await count_keys(self._site.fleet, route.source, slots)
+        for group in grouped(slots, counts, GROUP_SLOTS, GROUP_KEYS):
+            await trio.lowlevel.checkpoint()
+            with trio.CancelScope(shield=True):
+                on_group(group)
+                await mover.move(route, group, key_bytes=key_bytes)
+
+    async def _atomically(
+        self, way: type[AtomicMover], route: Route, slots: SlotSet, on_group: OnGroup, key_bytes: float
+    ) -> None:
+        counts = await count_keys(self._site.fleet, route.source, slots)
+        mover = way(self._site.fleet, self._meter.add, guard=self._site.guard)
+        for group in grouped(slots, counts, ATOMIC_GROUP_SLOTS, ATOMIC_GROUP_KEYS):
+            await trio.lowlevel.checkpoint()
+            with trio.CancelScope(shield=True):
+                on_group(group)
+                await mover.move(route, group)
+            self._meter.atomic_slots += len(group)
+            # The nodes moved the keys themselves, so report the earlier count and the estimated size.
+            keys = sum(counts[slot] for slot in group)
+            self._meter.add(Moved(keys=keys, size_bytes=round(keys * key_bytes)))
+
+
+def settled_slots(snapshot: ClusterSnapshot, slots: SlotSet, owner: str) -> SlotSet:
+    """The `slots` that all reachable primaries assign to `owner`, and that no node has open."""
+    settled = slots
+    for view in snapshot.views:
+        if view.myself.is_primary:
+            settled &= view.owners().get(owner, SlotSet())
+    return settled - open_slots(snapshot)
+
+
+def open_slots(snapshot: ClusterSnapshot) -> SlotSet:
+    """Slots that some node is migrating or importing."""
+    slots = SlotSet()
+    for view in snapshot.views:
+        slots |= SlotSet([*view.myself.migrating, *view.myself.importing])
+    return slots
+
+
+def grouped(
+    slots: Iterable[int], counts: dict[int, int], slots_max: int, keys_max: int
+) -> Iterator[list[int]]:
+    """Ascending groups within both bounds; a slot with more keys than `keys_max` is a group by itself."""
+    group: list[int] = []
+    keys = 0
+    for slot in sorted(slots):
+        if group and (len(group) >= slots_max or keys + counts.get(slot, 0) > keys_max):
+            yield group
+            group, keys = [], 0
+        group.append(slot)
+        keys += counts.get(slot, 0)
+    if group:
+        yield group

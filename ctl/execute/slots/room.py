@@ -1,0 +1,82 @@
+"""Asks nodes whether they have room: before the steps of a change, and while keys are loaded."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ctl.errors import CtlError
+from ctl.execute.slots.estimate import costs_of
+from ctl.execute.fleet import Fleet
+from ctl.execute.slots.slot_move import Command
+from ctl.execute.steps import view_of
+from ctl.plan.change import Attach, Move, Step
+from ctl.plan.room import REMEDY, Room, limited_nodes, shortages
+from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_info
+from ctl.text import count
+from node.resp.client import LinkError, ReplyError
+
+KEY_BYTES = 100
+"""Roughly what a key needs beyond its name and value."""
+GROWTH = 2
+"""Allows for values that are larger in memory than as they are sent, and for the request's buffer."""
+
+
+async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[str]:
+    """A sentence for each node that lacks room for what `steps` give it. Moves without a size are measured
+    if their target has a limit. Raises CtlError.
+    """
+    moves = [step for step in steps if isinstance(step, Move)]
+    unmeasured = [move for move in moves if move.size_bytes is None and limited_nodes(snapshot, move.target)]
+    moves += (await costs_of(fleet, snapshot, unmeasured)).moves
+    replicas = [
+        (view, step.primary)
+        for step in steps
+        if isinstance(step, Attach) and (view := await _future_replica(fleet, snapshot, step))
+    ]
+    return list(shortages(snapshot, moves, replicas))
+
+
+async def _future_replica(fleet: Fleet, snapshot: ClusterSnapshot, step: Attach) -> NodeView | None:
+    """None for a node that ctl has yet to start, which gets the other nodes' maxmemory."""
+    if (member := snapshot.member(step.node)) is not None:
+        return member.view
+    return await view_of(fleet, step.address) if step.node and step.address else None
+
+
+class EvictionWatch:
+    """Stops a restore or an import before a node evicts keys for it.
+
+    The size of values in memory is not known beforehand, so a node that may evict is asked before each batch.
+    """
+
+    def __init__(self, fleet: Fleet) -> None:
+        self._fleet = fleet
+        self._evicted: dict[Address, int] = {}  # evicted_keys at the first look
+        self._never_evict: set[Address] = set()
+
+    async def check(self, node: Address, commands: Sequence[Command]) -> None:
+        """Raises CtlError if `node` has no room for `commands`, or has evicted keys since the first check."""
+        if node in self._never_evict:
+            return
+        try:
+            reply = await self._fleet.call(node, "INFO")
+        except (LinkError, ReplyError):
+            return  # sending the commands reports this, or finds the node's successor
+        assert isinstance(reply, bytes), reply
+        info = parse_info(reply.decode(errors="replace"))
+        room, total = Room.of(node, info), int(info.get("evicted_keys", 0))
+        if not room.evicts:
+            self._never_evict.add(node)
+            return
+        if (evicted := total - self._evicted.setdefault(node, total)) > 0:
+            raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
+        if not commands and room.used_bytes > room.limit_bytes:
+            raise CtlError(f"{node} is above its maxmemory and is about to evict keys", REMEDY)
+        sent_bytes = sum(len(word) for words in commands for word in words if isinstance(word, bytes))
+        if shortage := room.shortage(GROWTH * sent_bytes + KEY_BYTES * len(commands)):
+            raise CtlError(shortage, REMEDY)
+
+    async def check_last(self) -> None:
+        """Raises CtlError if the last batches have cost a node keys."""
+        for node in list(self._evicted):
+            await self.check(node, ())

@@ -1,7 +1,0 @@
-from collections.abc import Iterator
-
-from node.compiled.slots import Slots
-
-class Census:
-    def step(self, slots: Slots, keys: int) -> bool: ...
-    def sizes(self) -> Iterator[tuple[bytes, int, int]]: ...

@@ -1,6 +1,0 @@
-"""See basics.pyx."""
-
-from node.compiled.lua.api cimport Host, State
-
-
-cdef void define_basics(State* state, Host* host) noexcept nogil

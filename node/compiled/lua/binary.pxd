@@ -1,7 +1,0 @@
-"""See binary.pyx."""
-
-from node.compiled.lua.api cimport Host, State
-
-
-cdef void push_struct(State* state, Host* host) noexcept nogil
-cdef void push_bit(State* state, Host* host) noexcept nogil

@@ -1,6 +1,0 @@
-"""See json.pyx."""
-
-from node.compiled.lua.api cimport Host, State
-
-
-cdef void push_cjson(State* state, Host* host, bint is_shared) noexcept nogil

@@ -1,6 +1,0 @@
-"""See msgpack.pyx."""
-
-from node.compiled.lua.api cimport Host, State
-
-
-cdef void push_cmsgpack(State* state, Host* host) noexcept nogil

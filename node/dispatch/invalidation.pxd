@@ -1,0 +1,21 @@
+"""Invalidation messages for CLIENT TRACKING: see invalidation.pyx."""
+
+from node.dispatch.tracked_keys cimport TrackedKeys
+from node.engine.request cimport Change
+
+
+cdef class Invalidation:
+    cdef readonly TrackedKeys keys
+    cdef readonly dict sessions  # all tracking sessions, by id
+    cdef readonly dict audiences  # by prefix
+    cdef list _lengths  # the distinct prefix lengths
+    cdef dict _changed  # audiences with pending invalidations, by prefix
+    cdef object _pushes, _clients
+    cdef public Py_ssize_t keys_max  # maximum number of tracked keys; 0: no limit
+    cdef public object on_too_many  # called when `keys_max` is exceeded
+
+    cdef bint concerns(self, const Change* change) except -1
+    cpdef bint has_too_many(self) noexcept
+    cdef int key_changed(self, bytes key, by) except -1
+    cdef int _note(self, bytes key, by) except -1
+    cdef int _tell(self, session, tracked, bytes push) except -1

@@ -1,0 +1,107 @@
+"""Long vector set searches: each runs in a thread while its client is blocked.
+
+VSIM runs like any other command and signals when its search is a long one (`node.engine.vectors.similar`).
+In transactions and scripts, where a client cannot block, the search runs inline.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from threading import Thread
+from typing import cast
+
+import trio
+
+from node.dispatch.blocking import Blocking
+from node.client.registry import Clients
+from node.config.config import Config
+from node.config.table import VSET_FORCE_SINGLE_THREADED_EXECUTION
+from node.engine.vectors.similar import LongSearch, begun_search
+from node.engine.vectors.threads import Threads
+from node.registry.registry import Command
+from node.client.call import Call
+from node.client.session import Block, Session
+
+BLOCKED_KIND = b"search"
+
+
+class Searches:
+    """One per node."""
+
+    def __init__(
+        self, config: Config, clients: Clients, blocking: Blocking, settle: Callable[[], None]
+    ) -> None:
+        self._config = config
+        self._clients = clients
+        self._blocking = blocking
+        self._settle = settle
+        self._work: Threads | None = None  # set while `run` is there to collect results
+        self._threads: list[Thread] = []  # the peak number of concurrent searches, at most one per core
+        self._going: dict[LongSearch, tuple[Session, Block, int]] = {}  # with the protocol's version
+
+    async def run(self) -> None:
+        """The task; runs until cancelled."""
+        self._work = work = Threads()
+        try:
+            while True:
+                await trio.lowlevel.wait_readable(work.alarm)
+                for search in cast("list[LongSearch]", work.done()):
+                    self._end(search)
+                self._settle()
+        finally:
+            self._work = None
+            for search in self._going:
+                search.stop()
+            work.close()
+            for thread in self._threads:
+                thread.join()
+            for search in self._going:  # no reply: their results are incomplete
+                search.close()
+
+    def answer(self, call: Call, search: LongSearch) -> bytes | Block:
+        """The reply to the client of `call`, or its block."""
+        version = call.reply.version
+        if (
+            self._work is None
+            or self._config[VSET_FORCE_SINGLE_THREADED_EXECUTION]
+            or not self._blocking.may_wait(call)
+        ):
+            search.run()
+            return _reply(search, version)
+        block = Block(BLOCKED_KIND, None, lambda: b"", search.stop, may_time_out=False)
+        self._going[search] = call.session, block, version
+        if len(self._threads) < min(len(self._going), os.cpu_count() or 1):
+            self._threads.append(Thread(target=self._work.serve, name="search", daemon=True))
+            self._threads[-1].start()
+        search.run_in(self._work)
+        return block
+
+    def _end(self, search: LongSearch) -> None:
+        session, block, version = self._going.pop(search)
+        if session.blocked is block:
+            with self._clients.working_for([session]):
+                self._clients.unblock(session, _reply(search, version))
+        else:
+            search.close()
+
+
+def _reply(search: LongSearch, version: int) -> bytes:
+    try:
+        return search.reply(version)
+    finally:
+        search.close()
+
+
+class Searching:
+    """Runs VSIM in place of its handler, `func`."""
+
+    __slots__ = ("_searches", "func")
+
+    def __init__(self, searches: Searches, command: Command) -> None:
+        self._searches = searches
+        self.func = command.run
+
+    def __call__(self, call: Call, argv: list[bytes]) -> bytes | Block:
+        reply = self.func(call, argv)
+        return reply if type(reply) is bytes else self._searches.answer(call, begun_search(argv))

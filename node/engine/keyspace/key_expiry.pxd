@@ -1,0 +1,64 @@
+"""The keys of a database that have a deadline, ordered by it: see key_deadlines.pyx."""
+
+from cpython.object cimport PyObject
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from node.engine.keyspace.slots cimport PAGE_SLOTS, PAGES, Slots
+from node.engine.table cimport Table
+
+
+cdef extern from *:
+    """
+    #define shoal_borrowed(held) ((PyObject *) (held))
+    """
+    PyObject* _borrowed "shoal_borrowed"(object held) nogil
+
+
+cdef struct Heap:  # one per slot
+    size_t keys  # keys with a deadline
+    uint32_t size, room
+    uint64_t entries[1]  # allocated with capacity `room`
+
+
+cdef struct Page:
+    size_t keys
+    uint64_t firsts[PAGE_SLOTS]  # the first entry of each heap
+    Heap* heaps[PAGE_SLOTS]  # NULL: no key of the slot has a deadline
+
+
+cdef struct Directory:
+    uint64_t firsts[PAGES]  # a lower bound on each page's entries
+    Page* pages[PAGES]
+
+
+cdef struct Sample:
+    int looked_at
+    int over  # already expired
+    int64_t mean_left_ms
+
+
+cdef class KeyDeadlines:
+    cdef Slots _slots
+    cdef Directory* _directory  # NULL until a key gets a deadline
+    cdef Py_ssize_t count
+    cdef size_t _heaps_bytes
+
+    cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil
+    cdef void drop(self, int slot) noexcept nogil
+    cdef Sample sample(self, int64_t now_ms) noexcept
+    cdef Page* _page_for(self, int slot) noexcept nogil
+    cdef Heap* _heap_of(self, int slot) noexcept nogil
+    cdef Heap* _fitted(self, Heap* heap) noexcept nogil
+    cdef Heap* _take_heap(self, int slot) noexcept nogil
+    cdef const Table* _table_of(self, int slot) noexcept nogil
+    cdef const char* _timed(self, bytes key) noexcept
+    cdef const char* _first(self) noexcept
+
+
+cdef inline void add_key_deadline(object deadlines, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
+    """Calls `KeyDeadlines.add` on an untyped object, without needing the GIL."""
+    (<KeyDeadlines> _borrowed(deadlines)).add(slot, hashed, deadline_ms)
+
+
+cdef inline void drop_key_deadline(object deadlines, int slot) noexcept nogil:
+    (<KeyDeadlines> _borrowed(deadlines)).drop(slot)

@@ -1,0 +1,389 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The keys of a database that have a deadline, ordered by it.
+
+Expiry is lazy and active. Lazy: a key is checked when a command touches it. Active: the cron removes the keys
+that are due first, a bounded number at a time. Keys that are not due are never visited.
+
+The deadline itself is in the key's record. Each slot has a heap of 8-byte entries: a time, and enough of the
+key's hash to find the record in the slot's table. A changed or removed deadline leaves a stale entry, which
+matches no record. It is dropped when it reaches the top, or when most entries of its heap are stale. A
+two-level index of minimum entries leads to the slot that is due first.
+
+Source: https://redis.io/commands/expire/, "How Redis expires keys".
+"""
+
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from libc.stdint cimport UINT64_MAX
+from libc.stdlib cimport qsort
+from libc.string cimport memset
+
+from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
+from node.engine.keyspace.partition cimport Table as Partition
+from node.engine.crc16 cimport slot_of
+from node.engine.memory cimport allocate, free, resized
+from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of
+from node.engine.table cimport Bucket, find, following, hash_of, place_of, record_at
+
+cdef enum:
+    HIGH_BITS = 11  # hash bits that select the position in a bucket
+    LOW_BITS = 11  # hash bits that select the bucket, or a few buckets in a slot with millions of keys
+    TIME_SHIFT = HIGH_BITS + LOW_BITS
+    STALE_MIN = 8  # fewer are not worth removing
+    DENSE = 4  # if one key in this many has a deadline, scanning the slot is the cheapest way to rebuild
+    SAMPLES = 64
+
+cdef uint64_t NEVER = UINT64_MAX
+cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later deadlines are clamped
+
+
+# Entries
+
+
+cdef inline uint64_t _entry_for(int64_t deadline_ms, uint64_t hashed) noexcept nogil:
+    cdef uint64_t time = min(max(deadline_ms, 0), LAST_MS)
+    return time << TIME_SHIFT | hashed >> (64 - HIGH_BITS) << LOW_BITS | hashed & ((1 << LOW_BITS) - 1)
+
+
+cdef inline uint64_t _entry_of(const char* record) noexcept nogil:
+    return _entry_for(deadline_of(record), hash_of(key_of(record), key_bytes(record)))
+
+
+cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped) noexcept nogil:
+    """A record that matches `entry`, after skipping `skipped` matches; NULL if there is none."""
+    cdef uint64_t high = entry >> LOW_BITS << (64 - HIGH_BITS)
+    cdef size_t first = entry & ((1 << min(<int> LOW_BITS, table.depth)) - 1), index = first, at
+    cdef Py_ssize_t homes
+    cdef const Bucket* bucket
+    cdef const char* record
+    while index < <size_t> 1 << table.depth:
+        bucket = table.directory[index]
+        if index == first or not index >> bucket.depth:
+            at = place_of(high, bucket.capacity)
+            # The number of possible home positions; the record is at or after one of them.
+            homes = place_of(high | NEVER >> HIGH_BITS, bucket.capacity) - at + 1
+            while homes > 0 or bucket.entries[at]:
+                record = record_at(&bucket.entries[at])
+                if record != NULL and not (bucket.entries[at] ^ high) >> (64 - HIGH_BITS):
+                    if record[0] & TIMED and _entry_of(record) == entry:
+                        if not skipped:
+                            return record
+                        skipped -= 1
+                homes -= 1
+                at = at + 1 if at + 1 < bucket.capacity else 0
+        index += 1 << LOW_BITS
+    return NULL
+
+
+# The heap of a slot
+
+
+cdef inline size_t _heap_bytes(size_t room) noexcept nogil:
+    return sizeof(Heap) + (room - 1) * sizeof(uint64_t)
+
+
+cdef void _push(Heap* heap, uint64_t entry) noexcept nogil:
+    """The heap must have free capacity."""
+    cdef size_t at = heap.size
+    heap.size += 1
+    while at and heap.entries[(at - 1) // 2] > entry:
+        heap.entries[at] = heap.entries[(at - 1) // 2]
+        at = (at - 1) // 2
+    heap.entries[at] = entry
+
+
+cdef void _pop(Heap* heap) noexcept nogil:
+    cdef size_t at = 0, below = 1
+    heap.size -= 1
+    cdef uint64_t moved = heap.entries[heap.size]
+    while below < heap.size:
+        below += below + 1 < heap.size and heap.entries[below + 1] < heap.entries[below]
+        if heap.entries[below] >= moved:
+            break
+        heap.entries[at] = heap.entries[below]
+        at, below = below, 2 * below + 1
+    heap.entries[at] = moved
+
+
+cdef int _by_value(const void* one, const void* other) noexcept nogil:
+    cdef uint64_t first = (<const uint64_t*> one)[0], second = (<const uint64_t*> other)[0]
+    return (first > second) - (first < second)
+
+
+cdef void _drop_stale(Heap* heap, const Table* table) noexcept nogil:
+    """Removes stale and duplicate entries. The heap must have more entries than keys."""
+    cdef size_t size = heap.size, index = 0, at = 0
+    cdef const char* record
+    heap.size = 0
+    if heap.keys * DENSE >= <size_t> table.count:
+        record = following(table, &index, &at)
+        while record != NULL and heap.size < size:
+            if record[0] & TIMED:
+                _push(heap, _entry_of(record))
+            record = following(table, &index, &at)
+        return
+    qsort(heap.entries, size, sizeof(uint64_t), _by_value)  # a sorted array is a heap
+    for at in range(size):
+        if (not heap.size or heap.entries[at] != heap.entries[heap.size - 1]) and _record_for(table, heap.entries[at], 0) != NULL:
+            heap.entries[heap.size] = heap.entries[at]
+            heap.size += 1
+
+
+cdef inline int _least(const uint64_t* entries, int count) noexcept nogil:
+    """The index of the smallest entry."""
+    cdef uint64_t least = entries[0]
+    cdef int at, found = 0
+    for at in range(1, count):
+        if entries[at] < least:
+            least, found = entries[at], at
+    return found
+
+
+cdef class KeyDeadlines:
+    """Key → Unix time in milliseconds, for the keys in `slots`.
+
+    Code that sets or removes a record's deadline must report it here.
+    """
+
+    def __init__(self, Slots slots not None):
+        self._slots = slots
+
+    def __dealloc__(self):
+        cdef int slot
+        if self._directory != NULL:
+            for slot in range(SLOTS):
+                free(self._heap_of(slot))
+            for slot in range(PAGES):
+                free(self._directory.pages[slot])
+            free(self._directory)
+
+    def __len__(self):
+        return self.count
+
+    def __contains__(self, bytes key not None):
+        return self._timed(key) != NULL
+
+    def get(self, bytes key not None):
+        """None for a key without a deadline."""
+        cdef const char* record = self._timed(key)
+        return None if record == NULL else deadline_of(record)
+
+    def __iter__(self):
+        """The keys, slot by slot."""
+        cdef int slot
+        cdef size_t at, skipped
+        cdef Heap* heap
+        cdef const char* record
+        for slot in range(SLOTS):
+            heap = self._heap_of(slot)
+            if heap == NULL:
+                continue
+            keys = {}
+            for at in range(heap.size):
+                skipped = 0
+                while (record := _record_for(self._table_of(slot), heap.entries[at], skipped)) != NULL:
+                    keys[PyBytes_FromStringAndSize(key_of(record), key_bytes(record))] = None
+                    skipped += 1
+            yield from keys
+
+    def set(self, bytes key not None, int64_t deadline_ms):
+        """Sets the deadline of an existing key."""
+        cdef int slot = slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        if self._timed(key) != NULL:
+            self.drop(slot)
+        deadline_ms = deadline_ms or -1  # in a record, 0 means no deadline
+        self._slots[slot].set_deadline(key, deadline_ms)
+        self.add(slot, hash_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)), deadline_ms)
+
+    def forget_one(self, int slot):
+        """Reports that a key with a deadline in this slot was deleted or overwritten."""
+        self.drop(slot)
+
+    def forget_slot(self, int slot):
+        """Reports that the slot's table was removed."""
+        free(self._take_heap(slot))
+
+    def absorb(self, KeyDeadlines other not None):
+        """Takes over the deadlines of another database, whose slots were moved here."""
+        cdef int slot
+        cdef Page* page
+        cdef Heap* heap
+        for slot in range(SLOTS if other.count else 0):
+            heap = other._take_heap(slot)
+            if heap != NULL:
+                page = self._page_for(slot)
+                page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = heap, heap.entries[0]
+                page.keys += heap.keys
+                self.count += heap.keys
+                self._heaps_bytes += _heap_bytes(heap.room)
+                self._directory.firsts[slot >> PAGE_BITS] = 0
+
+    def first_due(self, int64_t now_ms):
+        """The key with the earliest deadline if that has passed, else None."""
+        cdef const char* record = self._first()
+        if record == NULL or deadline_of(record) > now_ms:
+            return None
+        return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
+
+    def next_ms(self):
+        """When the next key is due, None without deadlines."""
+        cdef const char* record = self._first()
+        return None if record == NULL else min(deadline_of(record), LAST_MS) + 1
+
+    def memory_bytes(self):
+        """Memory of the index; the deadlines themselves are in the records."""
+        cdef size_t total = sizeof(Directory) + self._heaps_bytes
+        cdef int slot
+        if self._directory == NULL:
+            return 0
+        for slot in range(PAGES):
+            total += sizeof(Page) if self._directory.pages[slot] != NULL else 0
+        return total
+
+    def check(self):
+        """Asserts the heap order, and that every record with a deadline has an entry."""
+        cdef int slot
+        cdef size_t index, at, keys, total = 0, heaps_bytes = 0
+        cdef Heap* heap
+        cdef const char* record
+        for slot, _ in self._slots.filled():
+            heap = self._heap_of(slot)
+            entries = [] if heap == NULL else [heap.entries[at] for at in range(heap.size)]
+            assert all([entries[(at - 1) // 2] <= entries[at] for at in range(1, <size_t> len(entries))])
+            filed = frozenset(entries)
+            index = at = keys = 0
+            while (record := following(self._table_of(slot), &index, &at)) != NULL:
+                if record[0] & TIMED:
+                    assert _entry_of(record) in filed
+                    keys += 1
+            assert keys == (0 if heap == NULL else heap.keys)
+            total += keys
+            heaps_bytes += 0 if heap == NULL else _heap_bytes(heap.room)
+        assert total == <size_t> self.count
+        assert heaps_bytes == self._heaps_bytes
+
+    cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
+        """Registers a record's new deadline. Any previous deadline must have been dropped."""
+        cdef Page* page = self._page_for(slot)
+        cdef Heap* heap = page.heaps[slot % PAGE_SLOTS]
+        if heap == NULL:
+            heap = <Heap*> allocate(_heap_bytes(1))
+            heap.keys, heap.size, heap.room = 0, 0, 1
+            self._heaps_bytes += _heap_bytes(1)
+        elif heap.size == heap.room:
+            heap = self._fitted(heap)
+        _push(heap, _entry_for(deadline_ms, hashed))
+        heap.keys += 1
+        page.keys += 1
+        self.count += 1
+        if heap.size > 2 * heap.keys + STALE_MIN:
+            _drop_stale(heap, self._table_of(slot))
+        page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = heap, heap.entries[0]
+        self._directory.firsts[slot >> PAGE_BITS] = min(self._directory.firsts[slot >> PAGE_BITS], heap.entries[0])
+
+    cdef void drop(self, int slot) noexcept nogil:
+        """Reports that a record of the slot loses its deadline."""
+        cdef Heap* heap = self._heap_of(slot)
+        if heap.keys == 1:
+            free(self._take_heap(slot))
+        else:
+            heap.keys -= 1
+            self._directory.pages[slot >> PAGE_BITS].keys -= 1
+            self.count -= 1
+
+    cdef Sample sample(self, int64_t now_ms) noexcept:
+        """Samples the deadlines of the first slots that have any."""
+        cdef Sample found = Sample(0, 0, 0)
+        cdef double left_ms = 0
+        cdef int slot = 0
+        cdef size_t at
+        cdef Heap* heap
+        cdef const char* record
+        while slot < SLOTS and found.looked_at < min(<Py_ssize_t> SAMPLES, self.count):
+            if self._directory.pages[slot >> PAGE_BITS] == NULL or not self._directory.pages[slot >> PAGE_BITS].keys:
+                slot += PAGE_SLOTS
+                continue
+            heap, at = self._heap_of(slot), 0
+            while heap != NULL and at < heap.size:
+                record = _record_for(self._table_of(slot), heap.entries[at], 0)
+                if record != NULL:
+                    found.looked_at += 1
+                    found.over += deadline_of(record) <= now_ms
+                    left_ms += max(deadline_of(record), now_ms) - now_ms
+                at += heap.size // SAMPLES + 1
+            slot += 1
+        found.mean_left_ms = <int64_t> min(left_ms / max(1, found.looked_at), 9e18)
+        return found
+
+    cdef Page* _page_for(self, int slot) noexcept nogil:
+        cdef Page* page
+        if self._directory == NULL:
+            self._directory = <Directory*> allocate(sizeof(Directory))
+            memset(self._directory, 0, sizeof(Directory))
+            memset(self._directory.firsts, 0xFF, sizeof(self._directory.firsts))
+        page = self._directory.pages[slot >> PAGE_BITS]
+        if page == NULL:
+            page = self._directory.pages[slot >> PAGE_BITS] = <Page*> allocate(sizeof(Page))
+            memset(page, 0, sizeof(Page))
+            memset(page.firsts, 0xFF, sizeof(page.firsts))
+        return page
+
+    cdef Heap* _heap_of(self, int slot) noexcept nogil:
+        if self._directory == NULL or self._directory.pages[slot >> PAGE_BITS] == NULL:
+            return NULL
+        return self._directory.pages[slot >> PAGE_BITS].heaps[slot % PAGE_SLOTS]
+
+    cdef Heap* _fitted(self, Heap* heap) noexcept nogil:
+        """Resizes a heap to its entries and an eighth more."""
+        self._heaps_bytes -= _heap_bytes(heap.room)
+        heap.room = heap.size + heap.size // 8 + 2
+        self._heaps_bytes += _heap_bytes(heap.room)
+        return <Heap*> resized(heap, _heap_bytes(heap.room))
+
+    cdef Heap* _take_heap(self, int slot) noexcept nogil:
+        """Detaches the slot's heap and subtracts its keys from the counts. The caller then owns it."""
+        cdef Heap* heap = self._heap_of(slot)
+        cdef Page* page
+        if heap != NULL:
+            page = self._directory.pages[slot >> PAGE_BITS]
+            page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = NULL, NEVER
+            page.keys -= heap.keys
+            self.count -= heap.keys
+            self._heaps_bytes -= _heap_bytes(heap.room)
+        return heap
+
+    cdef const Table* _table_of(self, int slot) noexcept nogil:
+        """The slot's table, which must exist."""
+        return &(<Partition> table_at(self._slots, slot)).data
+
+    cdef const char* _timed(self, bytes key) noexcept:
+        """The key's record if it has a deadline, else NULL."""
+        cdef const char* name = PyBytes_AS_STRING(key)
+        cdef size_t size = PyBytes_GET_SIZE(key)
+        cdef int slot = slot_of(name, size)
+        if self._heap_of(slot) == NULL:
+            return NULL
+        cdef const uint64_t* entry = find(self._table_of(slot), name, size, hash_of(name, size))
+        return record_at(entry) if entry != NULL and record_at(entry)[0] & TIMED else NULL
+
+    cdef const char* _first(self) noexcept:
+        """The record with the earliest deadline, or NULL. Drops the stale entries before it."""
+        cdef int number, at
+        cdef Page* page
+        cdef Heap* heap
+        cdef const char* record
+        while self.count:
+            number = _least(self._directory.firsts, PAGES)
+            page = self._directory.pages[number]
+            at = _least(page.firsts, PAGE_SLOTS)
+            if page.firsts[at] != self._directory.firsts[number]:
+                self._directory.firsts[number] = page.firsts[at]
+                continue
+            heap = page.heaps[at]
+            while (record := _record_for(self._table_of(number * PAGE_SLOTS + at), heap.entries[0], 0)) == NULL:
+                _pop(heap)  # every counted key has an entry, so the heap cannot run empty
+            if heap.entries[0] == page.firsts[at]:
+                return record
+            page.firsts[at] = heap.entries[0]
+            if heap.size < heap.room // 4:
+                page.heaps[at] = self._fitted(heap)
+        return NULL

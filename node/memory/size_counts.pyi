@@ -1,0 +1,7 @@
+from collections.abc import Iterator
+
+from node.engine.keyspace.slots import Slots
+
+class Census:
+    def step(self, slots: Slots, keys: int) -> bool: ...
+    def sizes(self) -> Iterator[tuple[bytes, int, int]]: ...

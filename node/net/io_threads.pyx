@@ -1,0 +1,568 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""I/O threads: they receive and send for the main thread, which alone runs commands.
+
+A short command spends most of its time in the kernel, in `recv` and `send`. With `io-threads` above 1 and
+enough active clients, sockets are given to threads that never hold the GIL or touch a Python object.
+
+**Ownership.** A socket belongs to one thread or to the reactor. A thread receives once, hands in the data,
+and does not read that socket again until it gets NEXT. So a client's requests are served in order, and no
+input piles up when the main thread is slow. All output of the socket goes through its thread, in order.
+`leave` takes back a connection in any unusual state (blocked, subscribed, in a transaction, not reading its
+output, …), and the reactor then serves it as if there were no threads.
+
+**Communication** is by batches of notes. The sender pushes a filled batch onto the receiver's stack, and the
+receiver takes the whole stack: two atomic operations, no locks. An eventfd wakes the receiver, but only if it
+is sleeping in epoll. The receiver keeps a batch it has read and reuses it for its own notes.
+
+**Descriptors are reused** after a close, so notes and events carry the descriptor's generation.
+
+A forked child has no I/O threads and touches none of this.
+"""
+
+import os
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.errno cimport EAGAIN, EINTR, errno
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free, realloc
+from libc.string cimport memcpy
+
+from node.base.crash cimport prepare_thread
+from node.net.epoll cimport (
+    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLET, EPOLLHUP, EPOLLIN, EPOLLRDHUP, epoll_create1, epoll_ctl,
+    epoll_event, epoll_wait,
+)
+from node.tls.openssl cimport ROOM_BYTES_MIN, receive, send_all
+
+
+cdef extern from *:
+    """
+    #define look_at(place) __atomic_load_n(place, __ATOMIC_SEQ_CST)
+    #define set_to(place, value) __atomic_store_n(place, value, __ATOMIC_SEQ_CST)
+    #define swap(place, value) __atomic_exchange_n(place, value, __ATOMIC_SEQ_CST)
+    #define replace(place, expected, value) \\
+        __atomic_compare_exchange_n(place, expected, value, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
+    """
+    int look_at(int* place) noexcept nogil
+    uint32_t done_of "look_at"(uint32_t* place) noexcept nogil
+    Batch* top_of "look_at"(Batch** place) noexcept nogil
+    void set_to(int* place, int value) noexcept nogil
+    void set_done "set_to"(uint32_t* place, uint32_t value) noexcept nogil
+    int swap(int* place, int value) noexcept nogil
+    Batch* take_all "swap"(Batch** place, Batch* value) noexcept nogil
+    bint replace(Batch** place, Batch** expected, Batch* value) noexcept nogil
+
+cdef extern from "<sys/socket.h>" nogil:
+    ssize_t recv(int fd, void* buffer, size_t size, int flags)
+    ssize_t send(int fd, const void* buffer, size_t size, int flags)
+    int MSG_NOSIGNAL, MSG_DONTWAIT
+
+cdef extern from "<unistd.h>" nogil:
+    ssize_t read(int fd, void* buffer, size_t size)
+    ssize_t write(int fd, const void* buffer, size_t size)
+    int close(int fd)
+
+cdef extern from "<sys/eventfd.h>" nogil:
+    int eventfd(unsigned int start, int flags)
+    int EFD_CLOEXEC, EFD_NONBLOCK
+
+cdef extern from "<sys/mman.h>" nogil:
+    void* mmap(void* address, size_t size, int protection, int flags, int fd, long offset)
+    int munmap(void* address, size_t size)
+    void* MAP_FAILED
+    int PROT_READ, PROT_WRITE, MAP_PRIVATE, MAP_ANONYMOUS
+
+cdef extern from "<sched.h>" nogil:
+    int sched_yield()
+
+cdef extern from "<signal.h>" nogil:
+    ctypedef struct sigset_t:
+        pass
+    int sigfillset(sigset_t* signals)
+    int SIG_SETMASK
+
+cdef extern from "<pthread.h>" nogil:
+    ctypedef unsigned long pthread_t
+    int pthread_create(pthread_t* thread, const void* attributes, void* (*run)(void*) noexcept nogil, void* given)
+    int pthread_join(pthread_t thread, void** result)
+    int pthread_sigmask(int how, const sigset_t* signals, sigset_t* before)
+
+
+cdef enum:
+    LINES = 65536  # sockets with a higher descriptor stay with the reactor
+    BATCH_BYTES = 262144
+    RECEIVE_BYTES = 65536
+    RECEIVE_BYTES_MIN = ROOM_BYTES_MIN  # with less free space, the batch is handed in first
+    EVENTS_MAX = 512
+    SPARE_MAX = 4
+    READY_MAX = 32768
+    REST_MS = 1000  # a socket that was taken back stays with the reactor this long
+
+
+cdef void* _map(size_t size) noexcept nogil:
+    """Maps zeroed memory, whose pages are allocated only when written; NULL when out of memory.
+
+    It avoids malloc, because memory from the C library counts as data and so causes evictions.
+    """
+    cdef void* start = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
+    return NULL if start == MAP_FAILED else start
+
+
+# Batches
+
+cdef Batch* _new_batch(Batch** spare, size_t size) noexcept nogil:
+    """An empty batch with capacity for a note of this size; NULL when out of memory."""
+    cdef Batch* batch = spare[0]
+    cdef size_t room = BATCH_BYTES if size <= BATCH_BYTES else size
+    if batch != NULL and size <= BATCH_BYTES:
+        spare[0] = batch.next
+    else:
+        batch = <Batch*> _map(sizeof(Batch) + room)
+        if batch == NULL:
+            return NULL
+        batch.room = room
+        batch.notes = <char*> (batch + 1)
+    batch.next = NULL
+    batch.used = 0
+    return batch
+
+
+cdef void _keep(Batch** spare, Batch* batch) noexcept nogil:
+    """Keeps a consumed batch for reuse, unless there are enough spares."""
+    cdef int count = 0
+    cdef Batch* other = spare[0]
+    while other != NULL:
+        count += 1
+        other = other.next
+    if count >= SPARE_MAX or batch.room != BATCH_BYTES:
+        munmap(batch, sizeof(Batch) + batch.room)
+        return
+    batch.next = spare[0]
+    spare[0] = batch
+
+
+cdef void _free_all(Batch* batch) noexcept nogil:
+    cdef Batch* following
+    while batch != NULL:
+        following = batch.next
+        munmap(batch, sizeof(Batch) + batch.room)
+        batch = following
+
+
+cdef void _put(Batch** stack, Batch* batch) noexcept nogil:
+    batch.next = top_of(stack)
+    while not replace(stack, &batch.next, batch):
+        pass
+
+
+cdef Batch* _oldest_first(Batch* batch) noexcept nogil:
+    cdef Batch* before = NULL
+    cdef Batch* following
+    while batch != NULL:
+        following = batch.next
+        batch.next = before
+        before = batch
+        batch = following
+    return before
+
+
+cdef inline size_t _note_bytes(size_t size) noexcept nogil:
+    return sizeof(Note) + (size + 7 & ~<size_t> 7)
+
+
+cdef inline Note* _add(Batch* batch, int fd, uint32_t generation, int kind, size_t size) noexcept nogil:
+    cdef Note* note = <Note*> (batch.notes + batch.used)
+    note.fd, note.generation, note.kind, note.size = fd, generation, kind, <uint32_t> size
+    batch.used += _note_bytes(size)
+    return note
+
+
+# A thread
+
+cdef void* _run(void* given) noexcept nogil:
+    cdef Thread* thread = <Thread*> given
+    cdef epoll_event[EVENTS_MAX] events
+    cdef Batch* orders
+    cdef Batch* following
+    cdef Socket* socket
+    cdef int count, number, fd, timeout_ms
+    cdef uint64_t ignored
+    prepare_thread()
+    while True:
+        orders = _oldest_first(take_all(&thread.orders, NULL))
+        timeout_ms = 0
+        if orders == NULL:
+            if look_at(&thread.ends):
+                break
+            set_to(&thread.sleeps, 1)
+            if top_of(&thread.orders) == NULL and not look_at(&thread.ends):
+                timeout_ms = -1
+        while orders != NULL:
+            following = orders.next
+            _carry_out(thread, orders)
+            _keep(&thread.spare, orders)
+            orders = following
+        count = epoll_wait(thread.epoll, events, EVENTS_MAX, timeout_ms)
+        set_to(&thread.sleeps, 0)
+        for number in range(count):
+            fd = <int> <uint32_t> events[number].data.u64
+            if fd == thread.alarm:
+                read(fd, &ignored, 8)
+                continue
+            socket = &thread.sockets[fd]
+            if socket.generation != events[number].data.u64 >> 32:
+                continue
+            socket.is_ready = True
+            if events[number].events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR):
+                socket.is_ending = True
+            if socket.may_receive:
+                _receive(thread, fd, socket)
+        _hand_in(thread)
+    _free_all(thread.spare)
+    return NULL
+
+
+cdef void _carry_out(Thread* thread, Batch* orders) noexcept nogil:
+    cdef size_t place = 0
+    cdef Note* note
+    cdef Socket* socket
+    cdef epoll_event event
+    while place < orders.used:
+        note = <Note*> (orders.notes + place)
+        place += _note_bytes(note.size)
+        socket = &thread.sockets[note.fd]
+        if note.kind & JOIN:
+            socket.generation = note.generation
+            socket.is_ready = socket.is_ending = socket.is_stuck = socket.may_receive = False
+            event.events = EPOLLIN | EPOLLET | EPOLLRDHUP
+            event.data.u64 = <uint64_t> note.generation << 32 | <uint32_t> note.fd
+            if epoll_ctl(thread.epoll, EPOLL_CTL_ADD, note.fd, &event) < 0:
+                _tell(thread, note.fd, socket, -errno)
+        if note.kind & SEND:
+            _send(thread, note.fd, socket, <char*> (note + 1), note.size)
+        if note.kind & NEXT and not socket.is_stuck:
+            socket.may_receive = True
+            if socket.is_ready:
+                _receive(thread, note.fd, socket)
+        if note.kind & LEAVE:
+            socket.may_receive = False
+        set_done(&socket.done, socket.done + 1)
+
+
+cdef void _receive(Thread* thread, int fd, Socket* socket) noexcept nogil:
+    """Receives once and queues the result for the main thread. Nothing more is received until NEXT."""
+    cdef Batch* batch = thread.received
+    cdef size_t room
+    cdef ssize_t got
+    cdef bint is_drained
+    if batch != NULL and batch.room - batch.used < sizeof(Note) + RECEIVE_BYTES_MIN:
+        _hand_in(thread)
+        batch = NULL
+    if batch == NULL:
+        batch = thread.received = _new_batch(&thread.spare, BATCH_BYTES)
+        if batch == NULL:
+            return  # tried again at the next event
+    room = min(batch.room - batch.used - sizeof(Note), <size_t> RECEIVE_BYTES)
+    if socket.ssl != NULL:
+        got = receive(socket.ssl, fd, batch.notes + batch.used + sizeof(Note), room, &is_drained)
+    else:
+        got = recv(fd, batch.notes + batch.used + sizeof(Note), room, MSG_DONTWAIT)
+        if got < 0 and errno == EINTR:
+            got = recv(fd, batch.notes + batch.used + sizeof(Note), room, MSG_DONTWAIT)
+        is_drained = got < <ssize_t> room
+    if got < 0 and (errno == EAGAIN or errno == EINTR):
+        socket.is_ready = socket.is_ending
+        return
+    socket.may_receive = False
+    socket.is_ready = not is_drained or socket.is_ending
+    if got > 0:
+        _add(batch, fd, socket.generation, RECEIVED, got)
+    else:
+        _add(batch, fd, socket.generation, ENDED if got == 0 else -errno, 0)
+
+
+cdef void _send(Thread* thread, int fd, Socket* socket, const char* data, size_t size) noexcept nogil:
+    cdef ssize_t sent = 0
+    cdef char* rest
+    if not socket.is_stuck:
+        if socket.ssl != NULL:
+            sent = send_all(socket.ssl, fd, data, size, &socket.begun)
+        else:
+            sent = send(fd, data, size, MSG_NOSIGNAL | MSG_DONTWAIT)
+        if sent == <ssize_t> size:
+            return
+        if sent < 0 and errno != EAGAIN and errno != EINTR:
+            _tell(thread, fd, socket, -errno)
+            return
+        sent = max(sent, 0)
+        _tell(thread, fd, socket, STUCK)
+    rest = <char*> realloc(socket.rest, socket.rest_bytes + size - sent)
+    if rest == NULL:
+        _tell(thread, fd, socket, -errno)
+        return
+    memcpy(rest + socket.rest_bytes, data + sent, size - sent)
+    socket.rest = rest
+    socket.rest_bytes += size - sent
+
+
+cdef void _tell(Thread* thread, int fd, Socket* socket, int kind) noexcept nogil:
+    """Reports a socket that the main thread must handle from now on."""
+    socket.is_stuck = True
+    socket.may_receive = False
+    if thread.received != NULL and thread.received.room - thread.received.used < sizeof(Note):
+        _hand_in(thread)
+    if thread.received == NULL:
+        thread.received = _new_batch(&thread.spare, BATCH_BYTES)
+    if thread.received != NULL:
+        _add(thread.received, fd, socket.generation, kind, 0)
+
+
+cdef void _hand_in(Thread* thread) noexcept nogil:
+    cdef Office* office = thread.office
+    if thread.received == NULL or not thread.received.used:
+        return
+    _put(&office.handed_in, thread.received)
+    thread.received = NULL
+    if swap(&office.sleeps, 0):
+        _wake(office.alarm)
+
+
+cdef void _wake(int alarm) noexcept nogil:
+    cdef uint64_t one = 1
+    write(alarm, &one, 8)
+
+
+# The main thread's side
+
+cdef void _give(Thread* thread) noexcept nogil:
+    _put(&thread.orders, thread.filling)
+    thread.filling = NULL
+    if swap(&thread.sleeps, 0):
+        _wake(thread.alarm)
+
+
+cdef class IoThreads:
+    """`count` threads in addition to the main thread."""
+
+    def __init__(self, int count, int main_epoll):
+        cdef int number
+        self.count = count
+        self._main_epoll = main_epoll
+        self._office.alarm = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)
+        self._lines = <Line*> _map(LINES * sizeof(Line))
+        self._threads = <Thread*> calloc(count, sizeof(Thread))
+        self._ids = calloc(count, sizeof(pthread_t))
+        if self._lines == NULL or self._threads == NULL or self._ids == NULL:
+            raise MemoryError
+        for number in range(count):
+            self._threads[number].sockets = <Socket*> _map(LINES * sizeof(Socket))
+            if self._threads[number].sockets == NULL:
+                raise MemoryError
+
+    def expect(self, int ready) -> None:
+        """Uses the threads once `ready` sockets per thread are ready in a turn; 0: always uses them."""
+        self._threshold = min(ready, READY_MAX) * self.count << LOAD_BITS
+
+    def begin(self) -> int:
+        """Starts the threads; returns the descriptor they use to wake the main thread. Raises OSError."""
+        cdef int number, failed
+        cdef Thread* thread
+        cdef epoll_event event
+        cdef sigset_t all_signals, before
+        sigfillset(&all_signals)
+        for number in range(self.count):
+            thread = &self._threads[number]
+            thread.office = &self._office
+            thread.epoll = epoll_create1(EPOLL_CLOEXEC)
+            thread.alarm = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)
+            event.events = EPOLLIN
+            event.data.u64 = thread.alarm
+            if epoll_ctl(thread.epoll, EPOLL_CTL_ADD, thread.alarm, &event) < 0:
+                raise OSError(errno, os.strerror(errno))
+            pthread_sigmask(SIG_SETMASK, &all_signals, &before)  # only the main thread handles signals
+            failed = pthread_create(&(<pthread_t*> self._ids)[number], NULL, _run, thread)
+            pthread_sigmask(SIG_SETMASK, &before, NULL)
+            if failed:
+                raise OSError(failed, os.strerror(failed))
+        return self._office.alarm
+
+    def end(self) -> None:
+        """Stops the threads after they have sent their pending output."""
+        cdef int number
+        self.dispatch()
+        for number in range(self.count):
+            set_to(&self._threads[number].ends, 1)
+            _wake(self._threads[number].alarm)
+        for number in range(self.count):
+            with nogil:
+                pthread_join((<pthread_t*> self._ids)[number], NULL)
+            close(self._threads[number].epoll)
+            close(self._threads[number].alarm)
+        self.is_active = False
+        self._has_ended = True
+
+    def may_sleep(self) -> bool:
+        """Call before the reactor sleeps; False if input has been handed in."""
+        set_to(&self._office.sleeps, 1)
+        if not self.has_input():
+            return True
+        set_to(&self._office.sleeps, 0)
+        return False
+
+    def has_input(self) -> bool:
+        return self._batch != NULL or top_of(&self._office.handed_in) != NULL
+
+    def readable(self) -> None:
+        """Clears the eventfd that woke the reactor."""
+        cdef uint64_t ignored
+        read(self._office.alarm, &ignored, 8)
+
+    def writable(self) -> None:
+        raise AssertionError("nobody waits until an alarm is writable")
+
+    def hung_up(self) -> None:
+        raise AssertionError("an alarm never hangs up")
+
+    cdef Note* next_note(self, bint is_within) noexcept:
+        """The next note from the threads, or NULL. `is_within`: the previous note is still being served."""
+        cdef Batch* batch
+        cdef Note* note
+        cdef Line* line
+        while self._pinned != NULL and not is_within:
+            batch = self._pinned
+            self._pinned = batch.next
+            _keep(&self._spare, batch)
+        while True:
+            batch = self._batch
+            if batch == NULL:
+                batch = self._batch = _oldest_first(take_all(&self._office.handed_in, NULL))
+                self._place = 0
+                if batch == NULL:
+                    return NULL
+            if self._place == batch.used:
+                self._batch = batch.next
+                self._place = 0
+                if is_within:
+                    batch.next = self._pinned
+                    self._pinned = batch
+                else:
+                    _keep(&self._spare, batch)
+                continue
+            note = <Note*> (batch.notes + self._place)
+            self._place += _note_bytes(note.size)
+            line = &self._lines[note.fd]
+            if line.is_threaded and line.generation == note.generation:
+                line.is_handed_in = True
+                self.reads += note.kind == RECEIVED
+                self._threads[line.thread].reads += note.kind == RECEIVED
+                return note
+
+    cdef void follow(self, int load) noexcept:
+        """Activates or deactivates the threads according to `load`, the ready sockets per turn."""
+        if load >= self._threshold:
+            self.is_active = True
+        elif load < self._threshold >> 1:
+            self.is_active = False
+
+    cdef bint holds(self, int fd) noexcept:
+        return fd < LINES and self._lines[fd].is_threaded
+
+    cdef bint has_handed_in(self, int fd) noexcept:
+        return self._lines[fd].is_handed_in
+
+    cdef bint wants(self, int fd, int64_t now_ms) noexcept:
+        return self.is_active and fd < LINES and (
+            now_ms - self._lines[fd].left_ms > REST_MS or not self._threshold
+        )
+
+    cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1:
+        """Moves a socket from the reactor to a thread, which first sends `data`. No TLS: `ssl` is NULL."""
+        cdef Line* line = &self._lines[fd]
+        cdef epoll_event unused
+        epoll_ctl(self._main_epoll, EPOLL_CTL_DEL, fd, &unused)
+        self._turn = (self._turn + 1) % self.count
+        line.thread = self._turn
+        line.generation += 1
+        line.asked = done_of(&self._threads[self._turn].sockets[fd].done)
+        self._threads[self._turn].sockets[fd].ssl = ssl
+        self._threads[self._turn].clients += 1
+        line.is_threaded = True
+        line.is_handed_in = False
+        return self._ask(fd, JOIN | SEND | NEXT, data, size)
+
+    cdef int answer(self, int fd, const char* data, size_t size) except -1:
+        """Orders the thread to send `data`, if any, and to receive again if the last input was served."""
+        cdef Line* line = &self._lines[fd]
+        cdef int kind = NEXT if line.is_handed_in else 0
+        line.is_handed_in = False
+        if size:
+            kind |= SEND
+        return self._ask(fd, kind, data, size) if kind else 0
+
+    cdef int _ask(self, int fd, int kind, const char* data, size_t size) except -1:
+        cdef Line* line = &self._lines[fd]
+        cdef Thread* thread = &self._threads[line.thread]
+        cdef Note* note
+        if thread.filling != NULL and thread.filling.room - thread.filling.used < _note_bytes(size):
+            _give(thread)
+        if thread.filling == NULL:
+            thread.filling = _new_batch(&self._spare, _note_bytes(size))
+            if thread.filling == NULL:
+                raise MemoryError
+        note = _add(thread.filling, fd, line.generation, kind, size)
+        if size:
+            memcpy(note + 1, data, size)
+            self.writes += 1
+            thread.writes += 1
+        line.asked += 1
+        return 0
+
+    cdef int dispatch(self) except -1:
+        """Hands the pending orders to the threads."""
+        cdef int number
+        for number in range(self.count):
+            if self._threads[number].filling != NULL:
+                _give(&self._threads[number])
+        return 0
+
+    def counts(self) -> list[tuple[int, int, int]]:
+        """For each thread: its numbers of clients, reads and writes."""
+        return [
+            (self._threads[number].clients, self._threads[number].reads, self._threads[number].writes)
+            for number in range(self.count)
+        ]
+
+    def has(self, int fd) -> bool:
+        return self.holds(fd)
+
+    def leave(self, int fd, int mask, int64_t now_ms) -> tuple[bytes, int]:
+        """Takes a socket back from its thread; returns the unsent output and how much of it is encrypted.
+
+        `mask` has the events that the reactor waits for from now on; 0 if the connection is closing.
+        """
+        cdef Line* line = &self._lines[fd]
+        cdef Thread* thread = &self._threads[line.thread]
+        cdef Socket* socket = &thread.sockets[fd]
+        cdef epoll_event event
+        cdef bytes rest
+        cdef size_t begun
+        if not line.is_handed_in:
+            self._ask(fd, LEAVE, NULL, 0)
+        self.dispatch()
+        with nogil:
+            while done_of(&socket.done) != line.asked and not self._has_ended:
+                sched_yield()
+        epoll_ctl(thread.epoll, EPOLL_CTL_DEL, fd, &event)
+        thread.clients -= 1
+        line.is_threaded = line.is_handed_in = False
+        line.left_ms = now_ms
+        rest = PyBytes_FromStringAndSize(socket.rest, socket.rest_bytes)
+        begun = socket.begun
+        free(socket.rest)
+        socket.rest = NULL
+        socket.rest_bytes = socket.begun = 0
+        if mask:
+            event.events = mask
+            event.data.u64 = fd
+            epoll_ctl(self._main_epoll, EPOLL_CTL_ADD, fd, &event)
+        return rest, begun

@@ -1,0 +1,146 @@
+"""The client ports: a plain one and a TLS one, on all addresses of `bind`.
+
+A connection to the TLS port starts as a `Handshake`. The reactor serves it like a connection, but it has no
+session until it completes. Handshakes count towards the client limit, and each may take at most
+HANDSHAKE_TIMEOUT_S, so that a silent peer cannot hold resources for long.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from node.compiled.accepting import Entrance
+from node.config import table as directives
+from node.config.config import Config
+from node.config.directive import ConfigError, Directive
+from node.net.listen import Accepted, Listener, ListenerDeps, ListenError, set_tcp_options, tcp_listeners
+from node.net.reactor import Reactor
+from node.tls.socket import TlsSocket
+
+HANDSHAKE_TIMEOUT_S = 10.0
+
+
+class TcpPort:
+    """The listening sockets for the port in the directive `port`."""
+
+    def __init__(
+        self,
+        port: Directive[int],
+        accepts_per_turn: Directive[int],
+        config: Config,
+        deps: ListenerDeps,
+        reactor: Reactor,
+        accepted: Accepted,
+        entrance: Entrance | None = None,
+    ) -> None:
+        self._port = port
+        self._accepts_per_turn = accepts_per_turn
+        self._config = config
+        self._deps = deps
+        self._reactor = reactor
+        self._accepted = accepted
+        self._entrance = entrance
+        self._listeners: list[Listener] = []
+        self._bound: tuple[tuple[str, ...], int] = ((), 0)
+        config.on_change_of((directives.BIND, port), self._open_again)
+        config.on_change(directives.TCP_KEEPALIVE, self._follow_keepalive)
+
+    @property
+    def is_open(self) -> bool:
+        return bool(self._listeners)
+
+    def open(self) -> None:
+        """Raises ListenError."""
+        self._listen(self._config[directives.BIND], self._config[self._port])
+
+    def close(self) -> None:
+        for listener in self._listeners:
+            self._reactor.remove(listener.socket.fileno())
+            listener.close()
+        self._listeners.clear()
+
+    def _listen(self, addresses: tuple[str, ...], port: int) -> None:
+        config, per_turn = self._config, self._accepts_per_turn
+        if port:
+            for each in tcp_listeners(addresses, port, config[directives.TCP_BACKLOG]):
+                set_tcp_options(each, config[directives.TCP_KEEPALIVE])
+                listener = Listener(
+                    each, self._accepted, lambda: config[per_turn], self._deps, self._entrance
+                )
+                self._listeners.append(listener)
+                self._reactor.add(each.fileno(), listener)
+        self._bound = (addresses, port)
+
+    def _follow_keepalive(self, keepalive_s: int) -> None:
+        for listener in self._listeners:
+            set_tcp_options(listener.socket, keepalive_s)
+
+    def _open_again(self) -> None:
+        """Reopens the sockets after CONFIG SET. On failure, restores the old ones and raises ConfigError."""
+        before = self._bound
+        self.close()
+        try:
+            self.open()
+        except ListenError as failed:
+            self._deps.warn(str(failed))
+            self._listen(*before)
+            if before[1] != self._config[self._port]:
+                raise ConfigError("Unable to listen on this port. Check server logs.") from None
+            raise ConfigError("Failed to bind to specified addresses.") from None
+
+
+class Ended(Protocol):
+    """Called once, with the reason the handshake failed, or None on success."""
+
+    def __call__(self, handshake: Handshake, failure: str | None, /) -> None: ...
+
+
+class Handshake:
+    """A TLS handshake in progress. `deadline_s` is in `time.monotonic()` seconds."""
+
+    __slots__ = ("_ended", "_reactor", "address", "deadline_s", "local_address", "socket")
+
+    def __init__(
+        self,
+        socket: TlsSocket,
+        address: str,
+        local_address: str,
+        reactor: Reactor,
+        deadline_s: float,
+        ended: Ended,
+    ) -> None:
+        self.socket = socket
+        self.address = address
+        self.local_address = local_address
+        self.deadline_s = deadline_s
+        self._reactor = reactor
+        self._ended: Ended | None = ended
+        reactor.add(socket.fileno(), self)
+
+    def readable(self) -> None:
+        if self._ended is None:
+            return  # the event belongs to the connection that replaced this handshake
+        try:
+            events = self.socket.handshake()
+        except OSError as failed:
+            self.end(str(failed))
+            return
+        if events:
+            self._reactor.modify(self.socket.fileno(), events)
+        else:
+            self.end(None)
+
+    writable = readable
+
+    def hung_up(self) -> None:
+        self.end("the connection was closed during the TLS handshake")
+
+    def end(self, failure: str | None) -> None:
+        """Removes the socket from the reactor, and closes it on failure."""
+        ended, self._ended = self._ended, None
+        if ended is None:
+            return
+        self._reactor.remove(self.socket.fileno())
+        if failure is not None:
+            self.socket.close()
+        ended(self, failure)
