@@ -7,7 +7,7 @@ cdef class Timer:
     cdef readonly int64_t at_ms
     cdef readonly object callback
     cdef int64_t _number
-    cdef Py_ssize_t _place  # in the heap
+    cdef Py_ssize_t _position  # in the heap
     cdef Timetable _timetable
 
     cpdef cancel(self)
@@ -19,6 +19,6 @@ cdef class Timetable:
     cdef int64_t _last
 
     cpdef Timer at(self, int64_t at_ms, callback)
-    cdef int _rise(self, Timer timer, Py_ssize_t place) except -1
-    cdef int _sink(self, Timer timer, Py_ssize_t place) except -1
+    cdef int _rise(self, Timer timer, Py_ssize_t position) except -1
+    cdef int _sink(self, Timer timer, Py_ssize_t position) except -1
     cdef int _remove(self, Timer timer) except -1

@@ -78,19 +78,19 @@ cdef class Timetable:
         self._remove(timer)
         return callback
 
-    cdef int _rise(self, Timer timer, Py_ssize_t place) except -1:
+    cdef int _rise(self, Timer timer, Py_ssize_t position) except -1:
         cdef Timer above
-        while place:
-            above = self._heap[(place - 1) // 2]
+        while position:
+            above = self._heap[(position - 1) // 2]
             if not _is_before(timer, above):
                 break
-            self._heap[place], above._place = above, place
-            place = (place - 1) // 2
-        self._heap[place], timer._place = timer, place
+            self._heap[position], above._position = above, position
+            position = (position - 1) // 2
+        self._heap[position], timer._position = timer, position
         return 0
 
-    cdef int _sink(self, Timer timer, Py_ssize_t place) except -1:
-        cdef Py_ssize_t below = 2 * place + 1, count = PyList_GET_SIZE(self._heap)
+    cdef int _sink(self, Timer timer, Py_ssize_t position) except -1:
+        cdef Py_ssize_t below = 2 * position + 1, count = PyList_GET_SIZE(self._heap)
         cdef Timer first
         while below < count:
             if below + 1 < count and _is_before(self._heap[below + 1], self._heap[below]):
@@ -98,16 +98,16 @@ cdef class Timetable:
             first = self._heap[below]
             if not _is_before(first, timer):
                 break
-            self._heap[place], first._place = first, place
-            place, below = below, 2 * below + 1
-        self._heap[place], timer._place = timer, place
+            self._heap[position], first._position = first, position
+            position, below = below, 2 * below + 1
+        self._heap[position], timer._position = timer, position
         return 0
 
     cdef int _remove(self, Timer timer) except -1:
         cdef Timer last = self._heap.pop()
-        cdef Py_ssize_t place = timer._place
+        cdef Py_ssize_t position = timer._position
         timer.callback = timer._timetable = None
         if last is not timer:
-            self._sink(last, place)
-            self._rise(last, last._place)
+            self._sink(last, position)
+            self._rise(last, last._position)
         return 0

@@ -98,7 +98,7 @@ cdef int _put_line(session, int64_t now_ms, list argv) except -1:
     cdef bint is_at_rest = _is_at_rest(session)
     cdef int64_t query_bytes = 0 if is_at_rest else transport.pending_bytes()
     cdef int64_t output_bytes = 0 if is_at_rest else transport.output_bytes()
-    cdef int64_t argument_bytes = 0 if argv is None else sum([len(word) for word in argv])
+    cdef int64_t argument_bytes = 0 if argv is None else sum([len(arg) for arg in argv])
     _put_number(b"id=", session.id)
     _put_text(b" addr=", session.address)
     _put_text(b" laddr=", session.local_address)

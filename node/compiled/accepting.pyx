@@ -131,17 +131,17 @@ cdef object _copy(object model):
     cdef object made = allocated(Py_TYPE(model), 0)
     cdef PyObject* value
     cdef PyObject* kind
-    cdef Py_ssize_t place
-    for place in range(<Py_ssize_t> sizeof(PyObject), Py_TYPE(model).tp_basicsize, <Py_ssize_t> sizeof(PyObject*)):
-        value = read(model, place)
+    cdef Py_ssize_t position
+    for position in range(<Py_ssize_t> sizeof(PyObject), Py_TYPE(model).tp_basicsize, <Py_ssize_t> sizeof(PyObject*)):
+        value = read(model, position)
         kind = NULL if value == NULL else <PyObject*> value.ob_type
         if kind == <PyObject*> list and not <list> value:
-            write(made, place, [])
+            write(made, position, [])
         elif (kind == <PyObject*> _deque or kind == <PyObject*> bytearray) and not <object> value:
-            write(made, place, (<object> kind)())
+            write(made, position, (<object> kind)())
         else:
             Py_XINCREF(value)
-            (<PyObject**> (<char*> <PyObject*> made + place))[0] = value
+            (<PyObject**> (<char*> <PyObject*> made + position))[0] = value
     return made
 
 

@@ -13,20 +13,20 @@ cdef bint is_placed(type owner, str name) except -1
 cdef Py_ssize_t place_of(type owner, str name) except -1
 
 
-cdef inline PyObject* read(object owner, Py_ssize_t place) noexcept:
+cdef inline PyObject* read(object owner, Py_ssize_t position) noexcept:
     """A borrowed reference; NULL when the attribute is not set."""
-    return (<PyObject**> (<char*> <PyObject*> owner + place))[0]
+    return (<PyObject**> (<char*> <PyObject*> owner + position))[0]
 
 
-cdef inline void write(object owner, Py_ssize_t place, object value) noexcept:
-    cdef PyObject** attribute = <PyObject**> (<char*> <PyObject*> owner + place)
+cdef inline void write(object owner, Py_ssize_t position, object value) noexcept:
+    cdef PyObject** attribute = <PyObject**> (<char*> <PyObject*> owner + position)
     cdef PyObject* old = attribute[0]
     Py_INCREF(value)
     attribute[0] = <PyObject*> value
     Py_XDECREF(old)
 
 
-cdef inline int add(object owner, Py_ssize_t place, long long more) except -1:
+cdef inline int add(object owner, Py_ssize_t position, long long more) except -1:
     """Adds to an integer."""
-    write(owner, place, PyLong_FromLongLong(PyLong_AsLongLong(<object> read(owner, place)) + more))
+    write(owner, position, PyLong_FromLongLong(PyLong_AsLongLong(<object> read(owner, position)) + more))
     return 0

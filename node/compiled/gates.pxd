@@ -3,7 +3,7 @@
 from node.compiled.plane cimport Keys, Native, Plane
 from node.engine.request cimport Request
 
-cdef bint place_keys(Plane plane, Native native) noexcept
+cdef bint position_keys(Plane plane, Native native) noexcept
 cdef bint list_keys(Plane plane, Native native) noexcept
 cdef int find_keys(Request request, const Keys* keys, int* first) noexcept
 cdef int given_keys(Plane plane) noexcept

@@ -10,24 +10,24 @@ from node.engine.request cimport Request
 from node.engine.rights cimport Patterns
 
 
-cdef bint place_keys(Plane plane, Native native) noexcept:
+cdef bint position_keys(Plane plane, Native native) noexcept:
     """Computes the slots of the request's keys; False unless this node serves all of them."""
-    cdef int word, slot
-    if native.has_one_key or (native.has_only_keys and plane.count == 2):
-        slot = slot_of(plane.words[1], plane.sizes[1])
+    cdef int arg, slot
+    if native.has_one_key or (native.has_only_keys and plane.argc == 2):
+        slot = slot_of(plane.argv[1], plane.sizes[1])
         plane.placed_slot = plane.key_slots[1] = slot
-        plane.key_count = plane.placed_word = plane.key_words[0] = 1
+        plane.key_count = plane.placed_arg = plane.key_args[0] = 1
         return plane._served[slot]
-    plane.key_count = plane.placed_word = plane.first_key = 0
-    for word in range(native.keys_count):
-        if not _place_some(plane, &native.keys[word]):
+    plane.key_count = plane.placed_arg = plane.first_key = 0
+    for arg in range(native.keys_count):
+        if not _position_some(plane, &native.keys[arg]):
             return False
     plane.key_slots[1] = plane.placed_slot
     return True
 
 
 cdef bint list_keys(Plane plane, Native native) noexcept:
-    """After `place_keys`: completes `key_words` with a script's keys; False if the keys are unknown."""
+    """After `position_keys`: completes `key_args` with a script's keys; False if the keys are unknown."""
     cdef int number
     if not is_keyless(native):
         return True
@@ -35,14 +35,14 @@ cdef bint list_keys(Plane plane, Native native) noexcept:
         return False
     plane.key_count = given_keys(plane)
     for number in range(plane.key_count):
-        plane.key_words[number] = 3 + number
+        plane.key_args[number] = 3 + number
     return True
 
 
 cdef int given_keys(Plane plane) noexcept:
     """A script's `numkeys`; -1 if it is not a number or exceeds the arguments given."""
     cdef int64_t count
-    return <int> count if parse_integer(plane.words[2], plane.sizes[2], &count) and 0 <= count <= plane.count - 3 else -1
+    return <int> count if parse_integer(plane.argv[2], plane.sizes[2], &count) and 0 <= count <= plane.argc - 3 else -1
 
 
 cdef bint allows(Plane plane, command) except -1:
@@ -55,51 +55,51 @@ cdef bint may(Plane plane, Native native) except -1:
     cdef object allowance = plane.rights.of(native.command)
     if allowance is True or allowance is False:
         return allowance
-    if not (takes(native, plane.count) and place_keys(plane, native) and list_keys(plane, native)):
+    if not (takes(native, plane.argc) and position_keys(plane, native) and list_keys(plane, native)):
         return False
-    return (<Patterns> allowance).allow(plane.db.index, plane.words, plane.sizes, plane.key_words, plane.key_count)
+    return (<Patterns> allowance).allow(plane.db.index, plane.argv, plane.sizes, plane.key_args, plane.key_count)
 
 
 cdef int find_keys(Request request, const Keys* keys, int* first) noexcept:
     """Sets `first` to the first key's index and returns the last key's. A bad key count gives no keys."""
-    cdef int last = keys.begin + keys.last if keys.last >= 0 else request.count + keys.last
+    cdef int last = keys.begin + keys.last if keys.last >= 0 else request.argc + keys.last
     cdef int64_t count
     first[0] = keys.begin
     if keys.keyword != NULL:
-        while first[0] < request.count and not request.is_word(first[0], keys.keyword):
+        while first[0] < request.argc and not request.arg_is(first[0], keys.keyword):
             first[0] += 1
         first[0] += 1
-        return first[0] + (request.count - first[0]) // 2 - 1
+        return first[0] + (request.argc - first[0]) // 2 - 1
     if keys.count_at:
-        if not parse_integer(request.words[keys.count_at], request.sizes[keys.count_at], &count) or count > request.count:
+        if not parse_integer(request.argv[keys.count_at], request.sizes[keys.count_at], &count) or count > request.argc:
             return -1
         return keys.begin + keys.step * (<int> count - 1)
     return last
 
 
-cdef bint _place_some(Plane plane, const Keys* keys) noexcept:
-    """Like `place_keys`, for one group of keys. The handler reports a bad key count."""
-    cdef int word, last
+cdef bint _position_some(Plane plane, const Keys* keys) noexcept:
+    """Like `position_keys`, for one group of keys. The handler reports a bad key count."""
+    cdef int arg, last
     if keys.is_target:
-        for word in range(keys.begin, plane.count - 1):
-            if plane.is_word(word, keys.keyword) and not _place_one(plane, keys, word + 1):
+        for arg in range(keys.begin, plane.argc - 1):
+            if plane.arg_is(arg, keys.keyword) and not _position_one(plane, keys, arg + 1):
                 return False
         return True
-    last = find_keys(plane, keys, &word)
-    while word <= last and word < plane.count:  # a range with an unknown step would go to Python
-        if not _place_one(plane, keys, word):
+    last = find_keys(plane, keys, &arg)
+    while arg <= last and arg < plane.argc:  # a range with an unknown step would go to Python
+        if not _position_one(plane, keys, arg):
             return False
-        word += keys.step
+        arg += keys.step
     return True
 
 
-cdef inline bint _place_one(Plane plane, const Keys* keys, int word) noexcept:
-    cdef int slot = slot_of(plane.words[word], plane.sizes[word])
-    if not plane._served[slot] or (plane.placed_word and slot != plane.placed_slot and plane._by_slot):
+cdef inline bint _position_one(Plane plane, const Keys* keys, int arg) noexcept:
+    cdef int slot = slot_of(plane.argv[arg], plane.sizes[arg])
+    if not plane._served[slot] or (plane.placed_arg and slot != plane.placed_slot and plane._by_slot):
         return False
-    if not plane.placed_word:
-        plane.placed_word, plane.placed_slot = word, slot
+    if not plane.placed_arg:
+        plane.placed_arg, plane.placed_slot = arg, slot
     if not keys.names_slot:
-        plane.key_words[plane.key_count] = word
+        plane.key_args[plane.key_count] = arg
         plane.key_count += 1
     return True

@@ -5,7 +5,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy, memset
 
-from node.compiled.plane cimport KEYS_MAX, LOOKUP_PLACES, Handler, Keys, Named, Native, Plane, is_keyless
+from node.compiled.plane cimport KEYS_MAX, LOOKUP_POSITIONS, Handler, Keys, Named, Native, Plane, is_keyless
 from node.engine.command cimport Whole
 from node.engine.records cimport NOTED
 
@@ -81,37 +81,37 @@ cdef int _follow_one(Plane plane, bytes name, command, size_t mark, bint reads, 
     native.reads_keys = native.whole != NULL and command.reads_keys
     native.lends = native.whole != NULL and command.name == b"GET"
     native.notes_use, native.always_touches = command.noting is not None, command.name == b"TOUCH"
-    native.command, native.arity, native.short_words = command, command.arity, command.short_words
+    native.command, native.arity, native.short_args = command, command.arity, command.short_args
     return _put_named(plane, name, mark, native)
 
 
 cdef int _put_named(Plane plane, bytes name, size_t mark, Native native) except -1:
     cdef uint64_t[2] text
-    cdef size_t place
+    cdef size_t position
     plane._natives.append(native)
     _fold(name, len(name), text)
-    place = _place(text)
-    while plane._lookup[place].native != NULL:
-        place = (place + 1) % LOOKUP_PLACES
-    plane._lookup[place].text = text
-    plane._lookup[place].size = len(name) + mark
-    plane._lookup[place].native = <PyObject*> native
+    position = _position(text)
+    while plane._lookup[position].native != NULL:
+        position = (position + 1) % LOOKUP_POSITIONS
+    plane._lookup[position].text = text
+    plane._lookup[position].size = len(name) + mark
+    plane._lookup[position].native = <PyObject*> native
     return 0
 
 
 cdef Native _named(Plane plane, const char* name, size_t size, size_t mark):
     cdef uint64_t[2] text
     cdef Named* named
-    cdef size_t place
+    cdef size_t position
     _fold(name, size, text)
-    place = _place(text)
+    position = _position(text)
     while True:
-        named = &plane._lookup[place]
+        named = &plane._lookup[position]
         if named.native == NULL:
             return None
         if named.text[0] == text[0] and named.text[1] == text[1] and named.size == size + mark:
             return <Native> named.native
-        place = (place + 1) % LOOKUP_PLACES
+        position = (position + 1) % LOOKUP_POSITIONS
 
 
 cdef Native find(Plane plane):
@@ -121,24 +121,24 @@ cdef Native find(Plane plane):
     cdef size_t first = plane.sizes[0]
     if first > NAME_BYTES_MAX:
         return None
-    native = _named(plane, plane.words[0], first, 0)
+    native = _named(plane, plane.argv[0], first, 0)
     if native is None or not native.has_subcommands:
         return native
-    if plane.count == 1 or first + 1 + plane.sizes[1] > NAME_BYTES_MAX:
+    if plane.argc == 1 or first + 1 + plane.sizes[1] > NAME_BYTES_MAX:
         return None
-    memcpy(name, plane.words[0], first)
+    memcpy(name, plane.argv[0], first)
     name[first] = c"|"
-    memcpy(name + first + 1, plane.words[1], plane.sizes[1])
+    memcpy(name + first + 1, plane.argv[1], plane.sizes[1])
     return _named(plane, name, first + 1 + plane.sizes[1], SUBCOMMAND)
 
 
 cdef bint is_named(Plane plane, const char* name, size_t size) noexcept:
     """Whether the current request is just `name` (case-insensitive), without arguments."""
     cdef size_t at
-    if plane.count != 1 or plane.sizes[0] != size:
+    if plane.argc != 1 or plane.sizes[0] != size:
         return False
     for at in range(size):
-        if plane.words[0][at] | 0x20 != name[at]:
+        if plane.argv[0][at] | 0x20 != name[at]:
             return False
     return True
 
@@ -196,5 +196,5 @@ cdef inline void _fold(const char* name, size_t size, uint64_t* text) noexcept:
     text[0], text[1] = _lowered(text[0]), _lowered(text[1])
 
 
-cdef inline size_t _place(const uint64_t* text) noexcept:
+cdef inline size_t _position(const uint64_t* text) noexcept:
     return <size_t> (((text[0] ^ text[1] * 31) * <uint64_t> 0x9E3779B97F4A7C15) >> 55)

@@ -8,15 +8,15 @@ from node.compiled.request cimport PASS
 
 
 cdef int ping(Plane plane) except -2:
-    if plane.count > 2:
+    if plane.argc > 2:
         return PASS
-    if plane.count == 2:
-        return plane.reply_bulk(plane.words[1], plane.sizes[1])
+    if plane.argc == 2:
+        return plane.reply_bulk(plane.argv[1], plane.sizes[1])
     return plane.reply(b"+PONG\r\n", 7)
 
 
 cdef int echo(Plane plane) except -2:
-    return plane.reply_bulk(plane.words[1], plane.sizes[1])
+    return plane.reply_bulk(plane.argv[1], plane.sizes[1])
 
 
 cdef int time(Plane plane) except -2:

@@ -34,8 +34,8 @@ cdef struct Places:
 cdef Places at  # set by `learn`
 
 
-cdef inline bint is_true(object owner, Py_ssize_t place) noexcept:
-    return read(owner, place) == Py_True
+cdef inline bint is_true(object owner, Py_ssize_t position) noexcept:
+    return read(owner, position) == Py_True
 
 
 cdef inline bint is_a(object thing, PyObject* kind) noexcept:

@@ -7,16 +7,16 @@ from node.base.counters cimport Counters
 from node.dispatch.invalidation cimport Invalidation
 from node.net.io_threads cimport IoThreads
 from node.observe.key_costs cimport KeyCosts
-from node.compiled.request cimport WORDS_MAX, Request
+from node.compiled.request cimport ARGS_MAX, Request
 from node.engine.keyspace.use_clock cimport UseClock
 from node.engine.request cimport Handler as WholeHandler
 
 cdef enum:
-    LOOKUP_PLACES = 512
+    LOOKUP_POSITIONS = 512
     KEYS_MAX = 3
     LENT_MAX = 16
     READ_BYTES = 65536
-    WORD_BYTES_MAX = 524288  # Python assembles longer arguments
+    ARG_BYTES_MAX = 524288  # Python assembles longer arguments
     PARTIAL_BYTES_MAX = 65536  # an incomplete request up to this size stays here, however small the reads
     COPIES_MAX = 4  # a longer one stays only if it is at most this many times the bytes just received
     TRANSACTION_BYTES_MAX = 1048576  # limit for buffering a transaction, which runs in one go at its EXEC
@@ -55,7 +55,7 @@ cdef class Native:
     cdef object command
     cdef bint has_subcommands  # a container: only its subcommands run here
     cdef int arity
-    cdef int short_words  # see Command.short_words
+    cdef int short_args  # see Command.short_words
     cdef bint writes
     cdef bint notes_use  # records access to its keys, while access is tracked
     cdef bint reads_keys  # CLIENT TRACKING remembers its keys for the client
@@ -78,7 +78,7 @@ cdef struct Named:
 
 
 cdef class Plane(Request):
-    cdef int[WORDS_MAX] key_words  # indexes of the arguments that are keys
+    cdef int[ARGS_MAX] key_args  # indexes of the arguments that are keys
     cdef int key_count
     # The session
     cdef bint is_subscribed  # the session has subscriptions, so it may receive its own messages
@@ -115,7 +115,7 @@ cdef class Plane(Request):
     cdef KeyCosts _costs  # None unless HOTKEYS is tracking
     cdef dict _declared
     cdef list _natives
-    cdef Named _lookup[LOOKUP_PLACES]
+    cdef Named _lookup[LOOKUP_POSITIONS]
     cdef object _served_owner
     # Transactions
     cdef bint _is_free  # the node's state allows both reads and writes

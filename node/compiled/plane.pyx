@@ -6,7 +6,7 @@ serving.pyx shows the path of a request. Each neighbouring file implements one s
 
 from node.dispatch.invalidation cimport Invalidation
 from node.net.io_threads cimport IoThreads
-from node.compiled.request cimport WORDS_MAX, Request
+from node.compiled.request cimport ARGS_MAX, Request
 from node.engine.memory cimport allocate, free, is_exhausted
 from node.engine.records cimport STRING_BYTES_MAX
 
@@ -24,7 +24,7 @@ cdef class Plane(Request):
 
     def __cinit__(self):
         self._buffer = self._input = <char*> allocate(INPUT_BYTES_MAX)
-        self.make_room(WORDS_MAX)
+        self.reserve_args(ARGS_MAX)
 
     def __dealloc__(self):
         free(self._buffer)

@@ -9,11 +9,11 @@ from libc.string cimport memcmp
 from node.compiled.attributes cimport add, read, write
 from node.compiled.places cimport at
 from node.compiled.plane cimport Native, Plane
-from node.compiled.reading cimport header, words_of
+from node.compiled.reading cimport header, args_of
 from node.compiled.tracking cimport invalidate, reply_held
-from node.engine.command cimport changes_in, retold_in
+from node.engine.command cimport changes_in, rewritten_in
 from node.compiled.waiting cimport Queues
-from node.engine.request cimport NOT_RETOLD, Request
+from node.engine.request cimport NOT_REWRITTEN, Request
 
 from node.resp.encode import command as encoded_command
 
@@ -53,11 +53,11 @@ cdef inline int _apply(Plane plane, object session, Native native, size_t start,
     add(plane._changes, at.changes_total, changes)
     if plane._invalidates:
         invalidate(plane, session)
-    if plane.retold_count != NOT_RETOLD:
+    if plane.rewritten_count != NOT_REWRITTEN:
         propagate_input(plane)
-        if plane.retold_count == 1:
-            propagate(plane, plane.retold.start, plane.retold.size)
-        elif plane.retold_count:
+        if plane.rewritten_count == 1:
+            propagate(plane, plane.rewritten.start, plane.rewritten.size)
+        elif plane.rewritten_count:
             told = in_one(plane)
             propagate(plane, PyBytes_AS_STRING(told), PyBytes_GET_SIZE(told))
     elif plane.in_unit:
@@ -76,8 +76,8 @@ cdef inline int _apply(Plane plane, object session, Native native, size_t start,
 
 cdef bytes in_one(Request request):
     """The commands to propagate instead of the request; several are wrapped in MULTI and EXEC."""
-    cdef bytes told = PyBytes_FromStringAndSize(request.retold.start, request.retold.size)
-    return told if request.retold_count == 1 else MULTI_TEXT + told + EXEC_TEXT
+    cdef bytes told = PyBytes_FromStringAndSize(request.rewritten.start, request.rewritten.size)
+    return told if request.rewritten_count == 1 else MULTI_TEXT + told + EXEC_TEXT
 
 
 cdef bint needs_python(Plane plane) noexcept:
@@ -128,12 +128,12 @@ cdef int serve_waiting(Plane plane) except -1:
 cdef int _apply_in_python(Plane plane, object session, Native native) except -1:
     """Applies changes as for a command run in Python: propagates them and notifies watchers."""
     cdef object call = <object> read(session, at.session_call)
-    cdef list argv = words_of(plane)
+    cdef list argv = args_of(plane)
     plane.is_unsettled = True
     write(call, at.call_slot, plane.placed_slot)
     plane._changes.log += changes_in(plane)
-    if plane.retold_count != NOT_RETOLD:
-        plane._changes.rewritten = retold_in(plane, plane.db.index)
+    if plane.rewritten_count != NOT_REWRITTEN:
+        plane._changes.rewritten = rewritten_in(plane, plane.db.index)
     write(call, at.call_now, plane.now_ms)
     if plane.in_unit:  # the unit was started elsewhere
         plane._after.apply(session, native.command, argv)

@@ -53,8 +53,8 @@ cdef bytes _message(Plane plane, bytes head, bytes pattern):
     out += PyBytes_GET_SIZE(head)
     if pattern is not None:
         out = _put_bulk(out, PyBytes_AS_STRING(pattern), PyBytes_GET_SIZE(pattern))
-    out = _put_bulk(out, plane.words[1], plane.sizes[1])
-    out = _put_bulk(out, plane.words[2], plane.sizes[2])
+    out = _put_bulk(out, plane.argv[1], plane.sizes[1])
+    out = _put_bulk(out, plane.argv[2], plane.sizes[2])
     return PyBytes_FromStringAndSize(start, out - start)
 
 
@@ -94,7 +94,7 @@ cdef int _publish(Plane plane, dict audience, bytes head, list patterns, bint sh
     if plane._by_slot or PyList_GET_SIZE(plane._sinks):
         plane.is_unsettled = True
         propagate_input(plane)
-        publisher.pubsub.pass_on(plane.db.index, plane.word(1), plane.word(2), sharded)
+        publisher.pubsub.pass_on(plane.db.index, plane.arg(1), plane.arg(2), sharded)
     plane.reply_integer(receivers)
     return 0
 
@@ -109,7 +109,7 @@ cdef int publish(Plane plane) except -2:
     if plane.in_unit and (plane._invalidates or (PyList_GET_SIZE(plane._sinks) and not plane._by_slot)):
         return PASS  # the message must stay in order with the unit's propagation and invalidations
     if publisher.channels or publisher.patterns:
-        channel = plane.word(1)
+        channel = plane.arg(1)
         audience = PyDict_GetItem(publisher.channels, channel)
         if publisher.patterns:
             patterns = publisher.pubsub.patterns_of(channel)
@@ -121,12 +121,12 @@ cdef int publish(Plane plane) except -2:
 cdef int spublish(Plane plane) except -2:
     cdef Publisher publisher = <Publisher> plane.publisher
     cdef dict audience = None
-    if plane.is_subscribed or not plane.place_key(1):
+    if plane.is_subscribed or not plane.position_key(1):
         return PASS
     if publisher.slots:
-        audience = publisher.slots.get(slot_of(plane.words[1], plane.sizes[1]))
+        audience = publisher.slots.get(slot_of(plane.argv[1], plane.sizes[1]))
         if audience is not None:
-            audience = audience.get(plane.word(1))
+            audience = audience.get(plane.arg(1))
     return _publish(plane, audience, b"*3\r\n$8\r\nsmessage\r\n", None, True)
 
 

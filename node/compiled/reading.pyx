@@ -9,14 +9,14 @@ from libc.string cimport memchr, memcpy
 
 from node.compiled.attributes cimport read
 from node.compiled.natives cimport find
-from node.tls.openssl cimport ROOM_BYTES_MIN, SslHandle, receive
+from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive
 from node.compiled.places cimport at, fd_of
-from node.compiled.plane cimport ODD, READ_BYTES, REQUEST, UNFINISHED, WORD_BYTES_MAX, Native, Plane, is_keyless
-from node.compiled.request cimport WORDS_MAX
+from node.compiled.plane cimport ODD, READ_BYTES, REQUEST, UNFINISHED, ARG_BYTES_MAX, Native, Plane, is_keyless
+from node.compiled.request cimport ARGS_MAX
 from node.engine.keyspace.slots cimport table_at
 from node.engine.keyspace.partition cimport Table
 from node.engine.crc16 cimport slot_of
-from node.engine.table cimport Bucket, bucket_of, hash_of, place_of as place_in, prefetch, record_at
+from node.engine.table cimport Bucket, bucket_of, hash_of, place_of as position_in, prefetch, record_at
 
 
 cdef extern from "<sys/socket.h>" nogil:
@@ -26,21 +26,21 @@ cdef enum:
     BATCH = 16  # requests whose records are prefetched together
 
 
-cdef int parse(Plane plane, size_t* place, size_t end) noexcept:
-    """Parses the request at offset `place` and advances `place` past it."""
+cdef int parse(Plane plane, size_t* position, size_t end) noexcept:
+    """Parses the request at offset `position` and advances `position` past it."""
     cdef const char* data = plane._input
-    cdef size_t here = place[0]
+    cdef size_t here = position[0]
     cdef int64_t number = 0
-    cdef int word, found
+    cdef int arg, found
     if data[here] != c"*":
         return ODD
-    word = header(data, &here, end, &number)
-    if word != REQUEST:
-        return word
-    if number > WORDS_MAX:
+    arg = header(data, &here, end, &number)
+    if arg != REQUEST:
+        return arg
+    if number > ARGS_MAX:
         return ODD
-    plane.count = <int> number
-    for word in range(plane.count):
+    plane.argc = <int> number
+    for arg in range(plane.argc):
         if here == end:
             return UNFINISHED
         if data[here] != c"$":
@@ -48,24 +48,24 @@ cdef int parse(Plane plane, size_t* place, size_t end) noexcept:
         found = header(data, &here, end, &number)
         if found != REQUEST:
             return found
-        if number > WORD_BYTES_MAX:
+        if number > ARG_BYTES_MAX:
             return ODD  # Python's parser enforces the limit and copies a long argument only once
         if here + number + 2 > end:
             plane.missing = here + number + 2 - end
             return UNFINISHED
-        plane.words[word] = data + here
-        plane.sizes[word] = number
+        plane.argv[arg] = data + here
+        plane.sizes[arg] = number
         here += number
         if data[here] != c"\r" or data[here + 1] != c"\n":
             return ODD
         here += 2
-    place[0] = here
+    position[0] = here
     return REQUEST
 
 
-cdef int header(const char* data, size_t* place, size_t end, int64_t* number) noexcept:
-    """Parses a length of up to nine digits after the type byte at `place`, and advances past the line."""
-    cdef size_t here = place[0] + 1, start = here
+cdef int header(const char* data, size_t* position, size_t end, int64_t* number) noexcept:
+    """Parses a length of up to nine digits after the type byte at `position`, and advances past the line."""
+    cdef size_t here = position[0] + 1, start = here
     cdef int64_t value = 0
     cdef int digit
     while here < end:
@@ -83,14 +83,14 @@ cdef int header(const char* data, size_t* place, size_t end, int64_t* number) no
     if here - start > 1 and data[start] == c"0":
         return ODD
     number[0] = value
-    place[0] = here + 2
+    position[0] = here + 2
     return REQUEST
 
 
-cdef list words_of(Plane plane):
+cdef list args_of(Plane plane):
     """The current request as a list of `bytes`."""
-    cdef int word
-    return [PyBytes_FromStringAndSize(plane.words[word], plane.sizes[word]) for word in range(plane.count)]
+    cdef int arg
+    return [PyBytes_FromStringAndSize(plane.argv[arg], plane.sizes[arg]) for arg in range(plane.argc)]
 
 
 cdef ssize_t receive_once(object connection, char* data) except -2:
@@ -104,7 +104,7 @@ cdef ssize_t receive_once(object connection, char* data) except -2:
     if tls.ssl != NULL:
         return receive(tls.ssl, fd, data, READ_BYTES, &is_drained)
     try:
-        received = connection.socket.recv(READ_BYTES - ROOM_BYTES_MIN)
+        received = connection.socket.recv(READ_BYTES - CAPACITY_BYTES_MIN)
     except OSError as failed:
         (&errno)[0] = failed.errno or ECONNABORTED if not isinstance(failed, BlockingIOError) else EAGAIN
         return -1
@@ -112,19 +112,19 @@ cdef ssize_t receive_once(object connection, char* data) except -2:
     return PyBytes_GET_SIZE(received)
 
 
-cdef bint may_end(const char* data, size_t place, size_t end) noexcept:
+cdef bint may_end(const char* data, size_t position, size_t end) noexcept:
     """Whether the transaction may be complete, or its client may be waiting for replies.
 
-    True if the input from `place` on contains EXEC (case-insensitive) or stops at the end of a request.
+    True if the input from `position` on contains EXEC (case-insensitive) or stops at the end of a request.
     """
     cdef const char* found
     if data[end - 1] == c"\n":
         return True
-    while place < end:
-        found = <const char*> memchr(data + place, c"\r", end - place)
+    while position < end:
+        found = <const char*> memchr(data + position, c"\r", end - position)
         if found == NULL:
             return False
-        place = found - data + 1
+        position = found - data + 1
         found -= 5
         if (
             found[0] == c"\n"
@@ -137,22 +137,22 @@ cdef bint may_end(const char* data, size_t place, size_t end) noexcept:
     return False
 
 
-cdef size_t approach_requests(Plane plane, size_t place, size_t end) noexcept:
-    """Prefetches the first key of each of the next requests, like `approach`; returns their end offset."""
+cdef size_t prefetch_requests(Plane plane, size_t position, size_t end) noexcept:
+    """Prefetches the first key of each of the next requests, like `prefetch`; returns their end offset."""
     cdef const char* keys[BATCH]
     cdef size_t[BATCH] sizes
     cdef int[BATCH] slots
     cdef uint64_t[BATCH] hashes
-    cdef int number, count = 0, word = 0
+    cdef int number, count = 0, arg = 0
     cdef Native native
     cdef PyObject* found
     cdef Bucket* bucket
-    while count < BATCH and place < end and parse(plane, &place, end) == REQUEST:
-        if not word:  # the other requests probably have the same command
-            native = find(plane) if plane.count else None
-            word = 3 if native is not None and is_keyless(native) else 1  # scripts
-        if plane.count > word:
-            keys[count], sizes[count] = plane.words[word], plane.sizes[word]
+    while count < BATCH and position < end and parse(plane, &position, end) == REQUEST:
+        if not arg:  # the other requests probably have the same command
+            native = find(plane) if plane.argc else None
+            arg = 3 if native is not None and is_keyless(native) else 1  # scripts
+        if plane.argc > arg:
+            keys[count], sizes[count] = plane.argv[arg], plane.sizes[arg]
             slots[count] = slot_of(keys[count], sizes[count])
             prefetch(table_at(plane.slots, slots[count]))
             count += 1
@@ -165,7 +165,7 @@ cdef size_t approach_requests(Plane plane, size_t place, size_t end) noexcept:
         found = table_at(plane.slots, slots[number])
         if found != NULL:
             bucket = bucket_of(&(<Table> found).data, hashes[number])
-            prefetch(record_at(&bucket.entries[place_in(hashes[number], bucket.capacity)]))
+            prefetch(record_at(&bucket.entries[position_in(hashes[number], bucket.capacity)]))
     plane._stats.approached_batches += 1
     plane._stats.approached_keys += count
-    return place
+    return position

@@ -4,14 +4,14 @@ from node.engine.keyspace.slots cimport Slots
 from node.engine.request cimport Request as Whole
 
 cdef enum:
-    WORDS_MAX = 1024
+    ARGS_MAX = 1024
     PASS = -1  # returned by a handler that did nothing and leaves the request to Python
 
 
 cdef class Request(Whole):
-    cdef int[WORDS_MAX] key_slots  # by argument index; set for keys only
+    cdef int[ARGS_MAX] key_slots  # by argument index; set for keys only
     cdef Slots slots  # the database's tables
-    cdef int first_key  # index of the first argument passed to `place_key`
+    cdef int first_key  # index of the first argument passed to `position_key`
     # Set by `Plane`, for all requests or for each
     cdef char* _input  # the requests being served
     cdef list _sinks, _watchers
@@ -20,7 +20,7 @@ cdef class Request(Whole):
     cdef const unsigned char* _served
     cdef size_t _start  # offset of the current request
 
-    cdef object word(self, int word)
-    cdef bint place_key(self, int word) noexcept
+    cdef object arg(self, int arg)
+    cdef bint position_key(self, int arg) noexcept
     cdef bint has_followers(self) noexcept
     cdef bint is_watched(self) noexcept

@@ -16,15 +16,15 @@ cdef class Request(Whole):
 
     # Arguments
 
-    cdef object word(self, int word):
+    cdef object arg(self, int arg):
         """An argument as `bytes`."""
-        return PyBytes_FromStringAndSize(self.words[word], self.sizes[word])
+        return PyBytes_FromStringAndSize(self.argv[arg], self.sizes[arg])
 
-    cdef bint place_key(self, int word) noexcept:
+    cdef bint position_key(self, int arg) noexcept:
         """Registers a key that only the handler can locate; call in order. True if it is served here."""
-        cdef int slot = slot_of(self.words[word], self.sizes[word])
-        self.key_slots[word] = slot
-        self.first_key = self.first_key or word
+        cdef int slot = slot_of(self.argv[arg], self.sizes[arg])
+        self.key_slots[arg] = slot
+        self.first_key = self.first_key or arg
         return self._served[slot] and (slot == self.key_slots[self.first_key] or not self._by_slot)
 
     # Propagation

@@ -17,7 +17,7 @@ from libc.string cimport memcpy
 
 from node.compiled.attributes cimport place_of, read
 from node.compiled.binding cimport bind, set_time
-from node.compiled.gates cimport given_keys, may, place_keys
+from node.compiled.gates cimport given_keys, may, position_keys
 from node.scripting.lua.api cimport State, lua
 from node.scripting.lua.bridge cimport NO_LIBRARY, Bridge, Commands, Job
 from node.scripting.lua.replies cimport argument_at
@@ -25,8 +25,8 @@ from node.compiled.natives cimport declare, find
 from node.compiled.places cimport Py_True
 from node.compiled.plane cimport Native, Plane, takes
 from node.compiled.propagation cimport hand_unit_over, needs_python, propagate_input, propagate_unit, serve_waiting
-from node.compiled.reading cimport words_of
-from node.compiled.request cimport PASS, WORDS_MAX
+from node.compiled.reading cimport args_of
+from node.compiled.request cimport PASS, ARGS_MAX
 from node.compiled.running cimport end_run, run_command
 from node.compiled.tracking cimport reply_held
 from node.engine.doubles cimport DOUBLE_BYTES_MAX
@@ -104,7 +104,7 @@ cdef class Calls(Commands):
             self.session.call.slot = self.first_slot
             self.session.last_command = self.clients._running.command
             self.run, self.put = self.runs.join(
-                self.session, words_of(self.clients), self.name, self.flags, self.is_function, self.read_only, self.key_count
+                self.session, args_of(self.clients), self.name, self.flags, self.is_function, self.read_only, self.key_count
             )
             self.run.wrote = self.wrote
 
@@ -157,10 +157,10 @@ cdef class Calls(Commands):
 
     cdef bint _has_its_keys(self, Native native) noexcept:
         """Whether the request's keys are in the script's slot."""
-        return place_keys(self.plane, native) and self.plane.key_slots[1] == self.slot
+        return position_keys(self.plane, native) and self.plane.key_slots[1] == self.slot
 
     cdef bint _may_run(self, Native native) except -1:
-        if native is None or not takes(native, self.plane.count):
+        if native is None or not takes(native, self.plane.argc):
             return False
         if not self.may_write and native.command.is_propagated:
             return False
@@ -198,15 +198,15 @@ cdef size_t _take_request(Plane plane, State* state) noexcept:
     cdef const char* text
     cdef char[DOUBLE_BYTES_MAX] digits
     cdef size_t size
-    cdef int word, count = lua.gettop(state)
-    if count > WORDS_MAX:
+    cdef int arg, count = lua.gettop(state)
+    if count > ARGS_MAX:
         return 0
     out[0] = c"*"
     out += 1 + write_integer(out + 1, count)
     memcpy(out, b"\r\n", 2)
     out += 2
-    for word in range(count):
-        text = argument_at(state, word + 1, digits, &size)
+    for arg in range(count):
+        text = argument_at(state, arg + 1, digits, &size)
         if text == NULL or out - start + size + LENGTH_BYTES > REQUEST_BYTES_MAX:
             return 0
         out[0] = c"$"
@@ -214,9 +214,9 @@ cdef size_t _take_request(Plane plane, State* state) noexcept:
         memcpy(out, b"\r\n", 2)
         memcpy(out + 2, text, size)
         memcpy(out + 2 + size, b"\r\n", 2)
-        plane.words[word], plane.sizes[word] = out + 2, size
+        plane.argv[arg], plane.sizes[arg] = out + 2, size
         out += size + 4
-    plane.count = count
+    plane.argc = count
     plane._start = 0
     return out - start
 
@@ -231,11 +231,11 @@ cdef enum:  # node.scripting.script_flags
 
 cdef bint _takes_keys(Plane plane, int key_count) noexcept:
     """Whether a script with these keys may run here: all are served and, in a cluster, share a slot."""
-    cdef int word
+    cdef int arg
     if not key_count and plane._by_slot:
         return False
-    for word in range(3, 3 + key_count):
-        if not plane.place_key(word):
+    for arg in range(3, 3 + key_count):
+        if not plane.position_key(arg):
             return False
     return True
 
@@ -245,7 +245,7 @@ cdef int _run(Plane plane, bytes name, script_flags, int library, object interpr
     cdef Calls calls = <Calls> plane.scripts
     cdef Bridge bridge
     cdef Job job
-    cdef int word, key_count = given_keys(plane), slot = ANY_SLOT
+    cdef int arg, key_count = given_keys(plane), slot = ANY_SLOT
     cdef long flags
     cdef bint may_write = not read_only
     if calls.debugged or plane.is_subscribed or key_count < 0 or not _takes_keys(plane, key_count):
@@ -258,13 +258,13 @@ cdef int _run(Plane plane, bytes name, script_flags, int library, object interpr
         if plane._by_slot and not flags & ALLOW_CROSS_SLOT_KEYS:
             slot = plane.key_slots[3]
     bridge = <object> read(interpreter, at.interpreter_bridge)
-    job.library, job.key_count, job.words_bytes = library, key_count, 0
-    for word in range(3, plane.count):
-        job.words_bytes += plane.sizes[word]
-    if read(interpreter, at.interpreter_broken) == Py_True or not bridge.fits(3 * job.words_bytes):
+    job.library, job.key_count, job.args_bytes = library, key_count, 0
+    for arg in range(3, plane.argc):
+        job.args_bytes += plane.sizes[arg]
+    if read(interpreter, at.interpreter_broken) == Py_True or not bridge.fits(3 * job.args_bytes):
         return PASS
     job.name, job.name_bytes = PyBytes_AS_STRING(name), PyBytes_GET_SIZE(name)
-    job.count, job.words, job.sizes = plane.count - 3, &plane.words[3], &plane.sizes[3]
+    job.count, job.argv, job.sizes = plane.argc - 3, &plane.argv[3], &plane.sizes[3]
     propagate_input(plane)
     calls.name, calls.flags, calls.read_only = name, script_flags, read_only
     calls.is_function = library != NO_LIBRARY
@@ -275,7 +275,7 @@ cdef int _run(Plane plane, bytes name, script_flags, int library, object interpr
 
 cdef int _run_script(Plane plane, dict scripts, bint read_only) except -2:
     """Looks up the first argument in `scripts` and runs that script."""
-    cdef object script = scripts.get(plane.word(1)), all_scripts
+    cdef object script = scripts.get(plane.arg(1)), all_scripts
     cdef int done
     if script is None:
         return PASS
@@ -293,7 +293,7 @@ cdef int _run_function(Plane plane, bint read_only) except -2:
     cdef object libraries = (<Calls> plane.scripts).service.loaded, function
     if libraries is None:
         return PASS
-    function = libraries.functions.get(plane.word(1))
+    function = libraries.functions.get(plane.arg(1))
     if function is None:
         return PASS
     return _run(plane, function.name, function.flags, function.library.number, libraries.interpreter, read_only)

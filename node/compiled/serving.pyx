@@ -21,11 +21,11 @@ from node.compiled.gates cimport allows, may
 from node.compiled.natives cimport find, is_named
 from node.compiled.places cimport Py_None, at, is_true
 from node.compiled.plane cimport (
-    COPIES_MAX, ODD, PARTIAL_BYTES_MAX, PIECE_BYTES, READ_BYTES, REQUEST, TRANSACTION_BYTES_MAX, UNFINISHED, WORD_BYTES_MAX, Native,
+    COPIES_MAX, ODD, PARTIAL_BYTES_MAX, PIECE_BYTES, READ_BYTES, REQUEST, TRANSACTION_BYTES_MAX, UNFINISHED, ARG_BYTES_MAX, Native,
     Plane, takes,
 )
 from node.compiled.propagation cimport propagate_input
-from node.compiled.reading cimport approach_requests, may_end, parse, receive_once, words_of
+from node.compiled.reading cimport prefetch_requests, may_end, parse, receive_once, args_of
 from node.compiled.request cimport PASS
 from node.compiled.running cimport count_wait, end_run, look_closer, run_command
 from node.compiled.sending cimport collect
@@ -37,7 +37,7 @@ from node.registry.spec import Flag
 cdef enum:
     PIPELINE_BYTES = 128  # this much input is taken to be a pipeline
     EXEC_BYTES = 14
-    LOGIN_WORDS_MAX = 7  # both limits are within those of node.resp.request for unauthenticated clients
+    LOGIN_ARGS_MAX = 7  # both limits are within those of node.resp.request for unauthenticated clients
     LOGIN_BYTES_MAX = 4096
     LONG_BYTES = 4096  # if an argument is missing this many bytes, the socket is read again at once
 
@@ -142,42 +142,42 @@ cdef size_t _join_partial(Plane plane, object connection, char* data, size_t siz
 
 cdef int _serve_all(Plane plane, object connection, object session, size_t end) except -1:
     """Serves the requests in the input, up to offset `end`."""
-    cdef size_t place = 0, near = 0
+    cdef size_t position = 0, near = 0
     cdef int found = REQUEST, requests = 0
     bind(plane, session)
-    while place < end:
-        if place >= near and end - place >= PIPELINE_BYTES and not plane.is_guarded:
-            near = approach_requests(plane, place, end)
-        if plane.for_python is not None and place > PARTIAL_BYTES_MAX + READ_BYTES:
+    while position < end:
+        if position >= near and end - position >= PIPELINE_BYTES and not plane.is_guarded:
+            near = prefetch_requests(plane, position, end)
+        if plane.for_python is not None and position > PARTIAL_BYTES_MAX + READ_BYTES:
             found = LATER  # a long transaction that Python runs
             break
-        plane._start = place
+        plane._start = position
         plane.missing = 0
-        found = parse(plane, &place, end)
+        found = parse(plane, &position, end)
         if found == UNFINISHED and _is_stranger(plane, session):
             found = ODD
         elif plane.missing >= LONG_BYTES and _receive_more(plane, connection, &end):
-            place = plane._start
+            position = plane._start
             continue
-        if found == REQUEST and plane.count:
+        if found == REQUEST and plane.argc:
             requests += 1
-            found = _serve_one(plane, connection, session, &place, end)
+            found = _serve_one(plane, connection, session, &position, end)
             if found == STOPPED:
                 return 0
         if found != REQUEST:
-            place = plane._start
+            position = plane._start
             break
     plane._stats.batches += requests != 0
     plane._stats.requests += requests
     _count_runs(plane, session)
     propagate_input(plane)
     if plane.for_python is not None and not _run_in_python(plane, connection):
-        if place < end:
-            connection.hold(PyBytes_FromStringAndSize(plane._input + place, end - place))
+        if position < end:
+            connection.hold(PyBytes_FromStringAndSize(plane._input + position, end - position))
         return 0
     collect(plane, connection)
-    if place < end:
-        _keep_rest(plane, connection, PyBytes_FromStringAndSize(plane._input + place, end - place), found)
+    if position < end:
+        _keep_rest(plane, connection, PyBytes_FromStringAndSize(plane._input + position, end - position), found)
     return found == LATER
 
 
@@ -197,7 +197,7 @@ cdef bint _receive_more(Plane plane, object connection, size_t* end) except -1:
 
 cdef int _keep_rest(Plane plane, object connection, bytes rest, int found) except -1:
     """Keeps the unprocessed input for the next read."""
-    cdef size_t most = max(<size_t> PARTIAL_BYTES_MAX, min(COPIES_MAX * plane.received, <size_t> WORD_BYTES_MAX))
+    cdef size_t most = max(<size_t> PARTIAL_BYTES_MAX, min(COPIES_MAX * plane.received, <size_t> ARG_BYTES_MAX))
     if found == LATER or (found in (UNFINISHED, TRANSACTION) and <size_t> len(rest) <= most):
         write(connection, at.connection_partial, rest)
     elif found == TRANSACTION:
@@ -208,8 +208,8 @@ cdef int _keep_rest(Plane plane, object connection, bytes rest, int found) excep
     return 0
 
 
-cdef int _serve_one(Plane plane, object connection, object session, size_t* place, size_t end) except -1:
-    """Serves the current request, which ends at `place`, or queues it for Python.
+cdef int _serve_one(Plane plane, object connection, object session, size_t* position, size_t end) except -1:
+    """Serves the current request, which ends at `position`, or queues it for Python.
 
     Returns REQUEST to continue, or TRANSACTION, STOPPED or ODD.
     """
@@ -218,26 +218,26 @@ cdef int _serve_one(Plane plane, object connection, object session, size_t* plac
     if not plane.is_guarded:
         native = _find_allowed(plane)
     elif _is_stranger(plane, session):
-        native = _find_login(plane, place[0])
+        native = _find_login(plane, position[0])
         if native is None:
             return ODD
-    elif plane.for_python is None and take_queued(plane, session, place[0]):
+    elif plane.for_python is None and take_queued(plane, session, position[0]):
         plane.done += 1
         bind(plane, session)
         return REQUEST
     if plane._lent_count and (native is None or not native.reads_keys):
         collect(plane, connection)  # before anything changes
     if native is not None:
-        if takes(native, plane.count):
-            found = _run_here(plane, connection, session, native, place[0], end)
+        if takes(native, plane.argc):
+            found = _run_here(plane, connection, session, native, position[0], end)
     elif not plane.is_guarded and plane._multi is not None and is_named(plane, b"multi", 5):
-        found = _begin_here(plane, connection, session, place, end)
+        found = _begin_here(plane, connection, session, position, end)
     if found != PASS:
         return found
     _count_runs(plane, session)
     if plane.for_python is None:
         plane.for_python = []
-    plane.for_python.append(words_of(plane))
+    plane.for_python.append(args_of(plane))
     return REQUEST
 
 
@@ -249,9 +249,9 @@ cdef inline bint _is_stranger(Plane plane, object session) noexcept:
 cdef Native _find_login(Plane plane, size_t end):
     """The current request's command if it is a login that may run here, else None."""
     cdef Native native = find(plane)
-    if native is None or plane.for_python is not None or not takes(native, plane.count) or not native.command.flags & _NO_AUTH:
+    if native is None or plane.for_python is not None or not takes(native, plane.argc) or not native.command.flags & _NO_AUTH:
         return None
-    return native if plane.count <= LOGIN_WORDS_MAX and end - plane._start <= LOGIN_BYTES_MAX else None
+    return native if plane.argc <= LOGIN_ARGS_MAX and end - plane._start <= LOGIN_BYTES_MAX else None
 
 
 cdef inline Native _find_allowed(Plane plane):
@@ -262,7 +262,7 @@ cdef inline Native _find_allowed(Plane plane):
     return native
 
 
-cdef int _run_here(Plane plane, object connection, object session, Native native, size_t place, size_t end) except -2:
+cdef int _run_here(Plane plane, object connection, object session, Native native, size_t position, size_t end) except -2:
     """Runs the current request; PASS if Python must run it after all."""
     cdef size_t out_before
     if plane.for_python is not None:
@@ -272,15 +272,15 @@ cdef int _run_here(Plane plane, object connection, object session, Native native
         if native is None:
             return PASS
     out_before = plane.out_bytes + plane._lent_bytes
-    if run_command(plane, session, native, plane._start, place) == PASS:
-        if native.whole == NULL or not plane.waits or place != end or not begin_wait(plane, connection, session, native):
+    if run_command(plane, session, native, plane._start, position) == PASS:
+        if native.whole == NULL or not plane.waits or position != end or not begin_wait(plane, connection, session, native):
             return PASS
         count_wait(plane, native)
     plane.done += 1
     if plane.is_caching:
         end_caching(plane, session, native)
     if plane.out_bytes + plane._lent_bytes > plane._look_above:
-        look_closer(plane, session, native, out_before, plane._start, place)
+        look_closer(plane, session, native, out_before, plane._start, position)
     if plane.out_bytes + plane._lent_bytes > PIECE_BYTES:
         collect(plane, connection)
         if is_true(connection, at.connection_queued) and not connection.is_within_output_limit():
@@ -291,7 +291,7 @@ cdef int _run_here(Plane plane, object connection, object session, Native native
     return REQUEST
 
 
-cdef int _begin_here(Plane plane, object connection, object session, size_t* place, size_t end) except -2:
+cdef int _begin_here(Plane plane, object connection, object session, size_t* position, size_t end) except -2:
     """Handles MULTI, and runs the transaction if all of it has arrived. PASS leaves it to Python."""
     cdef size_t start = plane._start
     cdef int ran
@@ -300,7 +300,7 @@ cdef int _begin_here(Plane plane, object connection, object session, size_t* pla
     if plane.is_guarded or (plane.rights is not None and not (allows(plane, plane._multi) and allows(plane, plane._exec))):
         return PASS
     if read(session, at.session_watch) == Py_None:  # otherwise EXEC must check the watched keys
-        ran = run_transaction(plane, session, place, end)
+        ran = run_transaction(plane, session, position, end)
         if ran > 0:
             plane.done += ran
             return REQUEST

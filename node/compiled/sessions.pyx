@@ -16,7 +16,7 @@ from node.compiled.natives cimport declare
 from node.compiled.places cimport at
 from node.compiled.plane cimport Handler, Plane
 from node.compiled.propagation cimport propagate_input
-from node.compiled.reading cimport words_of
+from node.compiled.reading cimport args_of
 from node.compiled.request cimport PASS
 from node.engine.numbers cimport parse_integer
 
@@ -34,7 +34,7 @@ cdef int run(Plane plane) except -2:
         return PASS  # what a subscriber may run depends on the protocol, which HELLO changes
     begin_in_python(plane, session)
     try:
-        reply = command.run(session.call, words_of(plane))
+        reply = command.run(session.call, args_of(plane))
     except CommandError as refused:
         command.counts.failed += 1
         plane._stats.count_error(refused.text)
@@ -57,7 +57,7 @@ cdef int begin_in_python(Plane plane, object session) except -1:
 cdef int select(Plane plane) except -2:
     cdef object call = <object> read(<object> plane.session, at.session_call)
     cdef int64_t index
-    if plane.is_subscribed or not parse_integer(plane.words[1], plane.sizes[1], &index):
+    if plane.is_subscribed or not parse_integer(plane.argv[1], plane.sizes[1], &index):
         return run(plane)
     if index != plane.db.index:
         if plane.db.is_clustered or not 0 <= index < len(call.databases):
@@ -79,22 +79,22 @@ cdef int set_name(Plane plane) except -2:
 
 
 cdef int set_info(Plane plane) except -2:
-    if plane.is_word(2, b"lib-name"):
+    if plane.arg_is(2, b"lib-name"):
         return _set_text(plane, _lib_name, 3)
-    if plane.is_word(2, b"lib-ver"):
+    if plane.arg_is(2, b"lib-ver"):
         return _set_text(plane, _lib_version, 3)
     return run(plane)
 
 
-cdef int _set_text(Plane plane, Py_ssize_t place, int word) except -2:
-    """Stores argument `word` in a session attribute, if it is printable and has no spaces."""
+cdef int _set_text(Plane plane, Py_ssize_t position, int arg) except -2:
+    """Stores argument `arg` in a session attribute, if it is printable and has no spaces."""
     cdef size_t number
     if plane.is_subscribed:
         return run(plane)
-    for number in range(plane.sizes[word]):
-        if not c"!" <= plane.words[word][number] <= c"~":
+    for number in range(plane.sizes[arg]):
+        if not c"!" <= plane.argv[arg][number] <= c"~":
             return run(plane)
-    write(<object> plane.session, place, plane.word(word))
+    write(<object> plane.session, position, plane.arg(arg))
     return plane.reply(b"+OK\r\n", 5)
 
 

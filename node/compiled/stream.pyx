@@ -27,7 +27,7 @@ def for_stream(Plane plane not None):
         plane._now, plane._stats, plane._changes, plane._after, plane._timing, plane._look, plane._pushes, plane._encoded, [], None,
         plane._uses,
     )
-    other.obeys = True
+    other.from_primary = True
     other.follow_tracking(plane._invalidation, plane._noticed)
     other._declared = plane._declared
     free(other._buffer)  # this plane reads no socket, and the buffer would count as used memory
@@ -43,7 +43,7 @@ def obey(Plane plane not None, session not None, bytes data not None, double end
     """
     cdef int64_t end_ns = <int64_t> (end_s * 1e9)
     cdef int done = 0
-    cdef size_t start = 0, place = 0, end = PyBytes_GET_SIZE(data)
+    cdef size_t start = 0, position = 0, end = PyBytes_GET_SIZE(data)
     cdef int found = REQUEST
     cdef Native native
     if end > PARTIAL_BYTES_MAX + READ_BYTES:
@@ -53,19 +53,19 @@ def obey(Plane plane not None, session not None, bytes data not None, double end
     bind(plane, session)
     plane._served = <const unsigned char*> PyBytes_AS_STRING(_every_slot)
     while start < end and is_a(plane.db, at.database):
-        found = parse(plane, &place, end)
+        found = parse(plane, &position, end)
         if found != REQUEST:
             break
         plane._start = start  # always points at a complete request: `end_run` may parse it again
-        native = find(plane) if plane.count else None
+        native = find(plane) if plane.argc else None
         if native is None or native.whole == NULL:
             break
-        if not takes(native, plane.count):
+        if not takes(native, plane.argc):
             break
-        if run_command(plane, session, native, start, place) == PASS:
+        if run_command(plane, session, native, start, position) == PASS:
             break
         plane.out_bytes = 0
-        start = place
+        start = position
         done += 1
         if done % BATCH == 0 and now_ns() > end_ns:
             found = REQUEST

@@ -9,7 +9,7 @@ from node.compiled.accepting cimport Entrance
 from node.observe.info_text cimport write_text
 from node.compiled.natives cimport declare
 from node.compiled.plane cimport Plane
-from node.compiled.reading cimport words_of
+from node.compiled.reading cimport args_of
 from node.compiled.request cimport PASS
 from node.compiled.sessions cimport begin_in_python, run
 from node.engine.buffer cimport Buffer
@@ -24,17 +24,17 @@ _NAMES = (
 
 cdef int info(Plane plane) except -2:
     """INFO without a Python handler: Python only provides the values."""
-    cdef int word
+    cdef int arg
     cdef tuple wanted
     cdef object sections
     cdef const Buffer* text
     if plane.is_subscribed:
         return PASS
-    for word in range(1, plane.count):
-        if plane.is_word(word, b"keysizes"):
+    for arg in range(1, plane.argc):
+        if plane.arg_is(arg, b"keysizes"):
             return PASS  # the client blocks until the keys are counted
     begin_in_python(plane, <object> plane.session)
-    wanted = tuple(words_of(plane)[1:]) if plane.count > 1 else ()
+    wanted = tuple(args_of(plane)[1:]) if plane.argc > 1 else ()
     sections = (<dict> plane.info.choices).get(wanted)
     text = write_text(plane.info.choose(wanted) if sections is None else sections)
     if plane.version == 2:
@@ -53,11 +53,11 @@ cdef int client_list(Plane plane) except -2:
 
 
 cdef int config_get(Plane plane) except -2:
-    return PASS if plane.is_word(2, b"*") else run(plane)
+    return PASS if plane.arg_is(2, b"*") else run(plane)
 
 
 cdef int slowlog_get(Plane plane) except -2:
-    return PASS if plane.count > 2 and plane.sizes[2] > 1 else run(plane)  # a count of two digits, or -1
+    return PASS if plane.argc > 2 and plane.sizes[2] > 1 else run(plane)  # a count of two digits, or -1
 
 
 def install(Plane plane not None, info_) -> None:

@@ -9,10 +9,10 @@ from node.engine.request cimport Change
 
 cdef int remember_reader(Plane plane) except -1:
     """Records that the tracking client has read the current request's keys."""
-    cdef int at, word
+    cdef int at, arg
     for at in range(plane.key_count):
-        word = plane.key_words[at]
-        plane._invalidation.keys.hold(plane.words[word], plane.sizes[word], plane.reader)
+        arg = plane.key_args[at]
+        plane._invalidation.keys.hold(plane.argv[arg], plane.sizes[arg], plane.reader)
     if plane._invalidation.has_too_many():
         plane.is_unsettled = True
         current, plane._pushes.current = plane._pushes.current, <object> plane.session

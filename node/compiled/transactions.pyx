@@ -16,12 +16,12 @@ from libc.stdint cimport int64_t
 from node.compiled.attributes cimport place_of, read
 from node.compiled.binding cimport bind, set_last, set_time
 from node.base.clock cimport now_ns
-from node.compiled.gates cimport allows, may, place_keys
+from node.compiled.gates cimport allows, may, position_keys
 from node.compiled.natives cimport declare, find, is_named
 from node.compiled.places cimport Py_None, Py_True, at as known, is_a
 from node.compiled.plane cimport REQUEST, UNFINISHED, Native, Plane, takes
 from node.compiled.propagation cimport hand_unit_over, needs_python, propagate_input, propagate_unit, serve_waiting
-from node.compiled.reading cimport parse, words_of
+from node.compiled.reading cimport parse, args_of
 from node.compiled.request cimport PASS
 from node.compiled.running cimport end_run, look_closer, note_time, run_command
 from node.compiled.tracking cimport reply_held
@@ -46,15 +46,15 @@ cdef bint _is_ordinary(Plane plane, Native native) except -1:
         and native.run != watch
         and not native.is_of_session  # SELECT and AUTH change the context of later requests
         and (native.whole != NULL or native.fits_units or plane.rights is None and not native.command.has_keys)
-        and takes(native, plane.count)
-        and place_keys(plane, native)
+        and takes(native, plane.argc)
+        and position_keys(plane, native)
         and (plane.rights is None or may(plane, native))
     )
 
 
 cdef bint _is_elsewhere(Plane plane, Native native, int* slot) noexcept:
     """Whether the current request's keys are outside `slot` of the earlier ones, which a cluster forbids."""
-    if not plane.key_count and not plane.placed_word:
+    if not plane.key_count and not plane.placed_arg:
         return False
     if slot[0] >= 0 and plane._by_slot and plane.key_slots[1] != slot[0]:
         return True
@@ -62,13 +62,13 @@ cdef bint _is_elsewhere(Plane plane, Native native, int* slot) noexcept:
     return False
 
 
-cdef int _scan(Plane plane, size_t place, size_t end, int* count) except -2:
+cdef int _scan(Plane plane, size_t position, size_t end, int* count) except -2:
     """Scans the input after MULTI; REQUEST if all `count` commands up to EXEC may run here."""
     cdef int found, slot = -1
     cdef Native native
     count[0] = 0
-    while place < end:
-        found = parse(plane, &place, end)
+    while position < end:
+        found = parse(plane, &position, end)
         if found != REQUEST:
             return WAIT if found == UNFINISHED else OTHER
         if is_named(plane, b"exec", 4):
@@ -80,7 +80,7 @@ cdef int _scan(Plane plane, size_t place, size_t end, int* count) except -2:
     return OTHER  # the input ends between requests, so the client is waiting for replies
 
 
-cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int count) except -1:
+cdef int _run_all(Plane plane, object session, size_t* position, size_t end, int count) except -1:
     """Runs the next `count` requests of the input as one unit, and writes EXEC's reply."""
     cdef int64_t since_ns = now_ns()
     cdef size_t start, out_before
@@ -94,13 +94,13 @@ cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int co
     plane.in_unit = True
     try:
         for _ in range(count):
-            plane._start = start = place[0]
-            parse(plane, place, end)
+            plane._start = start = position[0]
+            parse(plane, position, end)
             native = find(plane)
             out_before = plane.out_bytes
-            if (native.whole != NULL or native.fits_units) and run_command(plane, session, native, start, place[0]) != PASS:
+            if (native.whole != NULL or native.fits_units) and run_command(plane, session, native, start, position[0]) != PASS:
                 if plane.out_bytes > plane._look_above:
-                    look_closer(plane, session, native, out_before, start, place[0])
+                    look_closer(plane, session, native, out_before, start, position[0])
                 continue
             end_run(plane, session)
             if units is None:
@@ -108,7 +108,7 @@ cdef int _run_all(Plane plane, object session, size_t* place, size_t end, int co
                 denied = _begin_unit(plane, session, units)
             hand_unit_over(plane)
             set_time(plane, session)
-            reply = units.run_within(session, native.command, words_of(plane), plane.key_slots[1])
+            reply = units.run_within(session, native.command, args_of(plane), plane.key_slots[1])
             plane.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
         end_run(plane, session)
     finally:
@@ -131,15 +131,15 @@ cdef object _begin_unit(Plane plane, object session, object units):
     return units.begin_unit(session)
 
 
-cdef int run_transaction(Plane plane, object session, size_t* place, size_t end) except -2:
-    """Runs the transaction whose MULTI ends at `place`, and advances `place` past EXEC.
+cdef int run_transaction(Plane plane, object session, size_t* position, size_t end) except -2:
+    """Runs the transaction whose MULTI ends at `position`, and advances `position` past EXEC.
 
     Returns the number of requests consumed, or WAIT or OTHER without having done anything.
     """
     cdef int _, count, found
     if plane.is_caching:
         return OTHER  # CLIENT CACHING must end with EXEC
-    found = _scan(plane, place[0], end, &count)
+    found = _scan(plane, position[0], end, &count)
     if found != REQUEST:
         return found
     end_run(plane, session)
@@ -147,8 +147,8 @@ cdef int run_transaction(Plane plane, object session, size_t* place, size_t end)
     plane.reply(b"+OK\r\n", 5)
     for _ in range(count):
         plane.reply(b"+QUEUED\r\n", 9)
-    _run_all(plane, session, place, end, count)
-    parse(plane, place, end)
+    _run_all(plane, session, position, end, count)
+    parse(plane, position, end)
     note_time(plane, plane._multi, 0, 1)
     return count + 2
 
@@ -157,7 +157,7 @@ cdef int run_transaction(Plane plane, object session, size_t* place, size_t end)
 
 cdef int watch(Plane plane) except -2:
     cdef object session = <object> plane.session
-    plane._open_transactions.watch(session, words_of(plane)[1:])
+    plane._open_transactions.watch(session, args_of(plane)[1:])
     bind(plane, session)  # changes now have a watcher
     plane.reply(b"+OK\r\n", 5)
     return 0
@@ -194,7 +194,7 @@ cdef bint take_queued(Plane plane, object session, size_t end) except -1:
     native = find(plane)
     if not _is_ordinary(plane, native):
         return False
-    queue.add(native.command, words_of(plane), plane.key_slots[1])
+    queue.add(native.command, args_of(plane), plane.key_slots[1])
     set_last(session, native.command)
     plane.reply(b"+QUEUED\r\n", 9)
     return True
@@ -205,7 +205,7 @@ cdef bint _execute(Plane plane, object session, object queue, size_t end) except
     cdef list requests = queue.requests
     cdef bytes text
     cdef char* given = plane._input
-    cdef size_t start = plane._start, place = 0
+    cdef size_t start = plane._start, position = 0
     if not requests or plane._exec is None or not plane._is_free or plane.is_caching:
         return False
     if not is_a(plane.db, known.database):
@@ -222,7 +222,7 @@ cdef bint _execute(Plane plane, object session, object queue, size_t end) except
             return False
         plane._open_transactions.discard(session)
         bind(plane, session)  # this session may have been the only watcher
-        _run_all(plane, session, &place, PyBytes_GET_SIZE(text), len(requests))
+        _run_all(plane, session, &position, PyBytes_GET_SIZE(text), len(requests))
     finally:
         plane._input, plane._start = given, start
         parse(plane, &start, end)
@@ -232,14 +232,14 @@ cdef bint _execute(Plane plane, object session, object queue, size_t end) except
 cdef bytes _encoded(Plane plane, list requests):
     """Encodes the queued requests as they were received."""
     cdef size_t before = plane.out_bytes
-    cdef bytes word, text
+    cdef bytes arg, text
     cdef list argv
     for request in requests:
         argv = request.argv
         plane.reply_length(c"*", len(argv))
-        for word in argv:
-            plane.reply_length(c"$", PyBytes_GET_SIZE(word))
-            plane.reply(PyBytes_AS_STRING(word), PyBytes_GET_SIZE(word))
+        for arg in argv:
+            plane.reply_length(c"$", PyBytes_GET_SIZE(arg))
+            plane.reply(PyBytes_AS_STRING(arg), PyBytes_GET_SIZE(arg))
             plane.reply(b"\r\n", 2)
     text = PyBytes_FromStringAndSize(plane.out + before, plane.out_bytes - before)
     plane.out_bytes = before
@@ -248,11 +248,11 @@ cdef bytes _encoded(Plane plane, list requests):
 
 cdef bint _may_all_run(Plane plane, size_t end) except -1:
     """Whether all the queued requests, now in the input, may still run here."""
-    cdef size_t place = 0
+    cdef size_t position = 0
     cdef int slot = -1
     cdef Native native
-    while place < end:
-        if parse(plane, &place, end) != REQUEST:
+    while position < end:
+        if parse(plane, &position, end) != REQUEST:
             return False
         native = find(plane)
         if not _is_ordinary(plane, native) or _is_elsewhere(plane, native, &slot):

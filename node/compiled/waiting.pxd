@@ -10,7 +10,7 @@ from node.engine.command cimport Whole
 
 cdef class Attempt:
     cdef Whole handler
-    cdef list words
+    cdef list args
     cdef int first, last  # range of the keys; a retry names only the changed key; 0: it names all
     cdef bint is_counted  # the argument before the keys is their count
     cdef bytes takes

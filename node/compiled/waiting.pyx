@@ -21,11 +21,11 @@ from node.compiled.natives cimport native_of
 from node.compiled.places cimport Py_None, at, is_steady, is_true
 from node.compiled.plane cimport Native, Plane
 from node.compiled.propagation cimport feed_sinks, in_one, propagate_input
-from node.compiled.reading cimport words_of
+from node.compiled.reading cimport args_of
 from node.base.timetable cimport Timer
-from node.engine.command cimport called, changes_in, retold_in, run_words
+from node.engine.command cimport called, changes_in, rewritten_in, run_args
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.request cimport NOT_RETOLD, Request
+from node.engine.request cimport NOT_REWRITTEN, Request
 
 from node.base.errors import CommandError
 from node.engine.events import EventClass
@@ -55,15 +55,15 @@ cdef class Attempt:
     """
 
     cdef bytes run(self, Queues queues, object call, bytes key):
-        cdef list words = self.words
+        cdef list words = self.args
         cdef Request request
         if self.last > self.first:
             words = words[:self.first] + [key] + words[self.last + 1:]
             if self.is_counted:
                 words[self.first - 1] = b"1"
-        request = run_words(self.handler, call, words, self.first == 0)
-        if request.refusal.size:
-            why = PyBytes_FromStringAndSize(request.refusal.start, request.refusal.size)
+        request = run_args(self.handler, call, words, self.first == 0)
+        if request.error.size:
+            why = PyBytes_FromStringAndSize(request.error.start, request.error.size)
             # A source key of the wrong type is skipped; a destination of the wrong type is an error.
             if not self.first or why != _WRONG_TYPE or queues._has(call, key, self.takes):
                 raise CommandError(why)
@@ -146,7 +146,7 @@ cdef class Queues:
 
     cdef int _begin(self, Waiter waiter) except -1:
         cdef Queue queue, last
-        cdef Place place
+        cdef Place position
         waiter.queues, waiter.places = self, []
         if not self.waited:
             self._watchers.append(self._watcher)
@@ -162,14 +162,14 @@ cdef class Queues:
                     self.waited[name] = queue
                 else:
                     last.other = queue
-            place = Place()
-            place.waiter, place.queue, place.before = waiter, queue, queue.last
+            position = Place()
+            position.waiter, position.queue, position.before = waiter, queue, queue.last
             if queue.last is None:
-                queue.first = place
+                queue.first = position
             else:
-                queue.last.behind = place
-            queue.last = place
-            waiter.places.append(place)
+                queue.last.behind = position
+            queue.last = position
+            waiter.places.append(position)
             if waiter.claims:
                 self.claimed[name] = self.claimed.get(name, 0) + 1
         return self._arm(waiter)
@@ -196,7 +196,7 @@ cdef class Queues:
         self.serve()  # its changes may unblock other clients
 
     cdef int _forget(self, Waiter waiter) except -1:
-        cdef Place place
+        cdef Place position
         cdef Queue queue
         cdef int number
         if waiter.places is None:
@@ -204,17 +204,17 @@ cdef class Queues:
         if waiter.due_timer is not None:
             waiter.due_timer.cancel()
         for number in range(PyList_GET_SIZE(waiter.places)):
-            place = waiter.places[number]
-            queue = place.queue
-            if place.before is None:
-                queue.first = place.behind
+            position = waiter.places[number]
+            queue = position.queue
+            if position.before is None:
+                queue.first = position.behind
             else:
-                place.before.behind = place.behind
-            if place.behind is None:
-                queue.last = place.before
+                position.before.behind = position.behind
+            if position.behind is None:
+                queue.last = position.before
             else:
-                place.behind.before = place.before
-            place.before = place.behind = None
+                position.behind.before = position.before
+            position.before = position.behind = None
             name = waiter.keys[number]
             if queue.first is None:
                 self._drop(name, queue)
@@ -243,14 +243,14 @@ cdef class Queues:
     def waiters(self):
         """All waiters, each once."""
         cdef Queue queue
-        cdef Place place
+        cdef Place position
         cdef dict found = {}
         for queue in self.waited.values():
             while queue is not None:
-                place = queue.first
-                while place is not None:
-                    found[place.waiter] = None
-                    place = place.behind
+                position = queue.first
+                while position is not None:
+                    found[position.waiter] = None
+                    position = position.behind
                 queue = queue.other
         return list(found)
 
@@ -304,7 +304,7 @@ cdef class Queues:
         return 0
 
     cdef int _serve_queue(self, Queue queue, bytes key) except -1:
-        cdef Place place = queue.first
+        cdef Place position = queue.first
         cdef list waiters
         self._served, self._is_gone = key, False
         if queue.takes:
@@ -312,9 +312,9 @@ cdef class Queues:
                 pass
             return 0
         waiters = []
-        while place is not None:
-            waiters.append(place.waiter)
-            place = place.behind
+        while position is not None:
+            waiters.append(position.waiter)
+            position = position.behind
         for waiter in waiters:
             self._serve_one(waiter, key)
         return 0
@@ -381,7 +381,7 @@ cdef class Queues:
         is_quiet = (
             not log
             and PyList_GET_SIZE(self._watchers) == 1 + (len(plane._watched) != 0)
-            and not (sinks and request.retold_count == NOT_RETOLD)
+            and not (sinks and request.rewritten_count == NOT_REWRITTEN)
         )
         for sink in sinks:
             if sink not in plane._encoded:
@@ -399,13 +399,13 @@ cdef class Queues:
         if not is_quiet:
             self._is_gone = False
             log += changes_in(request)
-            if request.retold_count != NOT_RETOLD and sinks:
-                self._changes.rewritten = retold_in(request, index)
+            if request.rewritten_count != NOT_REWRITTEN and sinks:
+                self._changes.rewritten = rewritten_in(request, index)
             return False
         add(self._changes, at.changes_total, request.change_count)
         for name in names:
             self.ready[name] = None
-        if sinks and request.retold_count:
+        if sinks and request.rewritten_count:
             plane.is_unsettled = True
             feed_sinks(plane, index, in_one(request))
         return True
@@ -464,16 +464,16 @@ cdef class Waiting:
         cdef bint claims = False
         attempt.handler, attempt.takes = self.handler, takes
         if type(found) is tuple:
-            found, attempt.words = found
+            found, attempt.args = found
             if takes == _OF_GROUP:
                 # If one consumer finds nothing new, neither would the others of its group.
-                takes += attempt.words[GROUP_AT]
-                claims = attempt.words[CLAIM_AT] == b"CLAIM"
+                takes += attempt.args[GROUP_AT]
+                claims = attempt.args[CLAIM_AT] == b"CLAIM"
                 if claims:
-                    takes += b" " + attempt.words[CLAIM_AT + 1]
+                    takes += b" " + attempt.args[CLAIM_AT + 1]
                     attempt.run(self.queues, call, b"")  # sets `due_ms`
         else:
-            attempt.words, attempt.first, attempt.last = argv, first, last
+            attempt.args, attempt.first, attempt.last = argv, first, last
             attempt.is_counted = self.native.keys[0].count_at != 0
         null = b"*-1\r\n" if read(call, at.call_reply) == at.resp2 else b"_\r\n"
         return self.queues._wait(call, argv, argv[first:last + 1], attempt, found or None, null, takes, claims)
@@ -500,7 +500,7 @@ cdef bint begin_wait(Plane plane, object connection, object session, Native nati
     call = <object> read(session, at.session_call)
     set_time(plane, session)
     write(call, at.call_slot, plane.placed_slot)
-    argv = words_of(plane)
+    argv = args_of(plane)
     last = find_keys(plane, &native.keys[0], &first)
     # For streams, the handler returns the arguments to retry with.
     found = waiting.func(call, argv) if waiting.reads_streams else plane.wait_until_ms

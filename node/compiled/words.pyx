@@ -28,7 +28,7 @@ cdef enum:
     DIGITS_MAX = 5  # longer arguments and odd headers are left to the caller, which knows limits and errors
 
 
-def take_words(bytes data, Py_ssize_t pos, Py_ssize_t count, list words):
+def take_words(bytes data, Py_ssize_t pos, Py_ssize_t count, list argv):
     """Appends up to `count` complete arguments from `data`, starting at `pos`; returns the end offset."""
     cdef const char* text = PyBytes_AS_STRING(data)
     cdef Py_ssize_t end = PyBytes_GET_SIZE(data), here, start
@@ -43,7 +43,7 @@ def take_words(bytes data, Py_ssize_t pos, Py_ssize_t count, list words):
             break
         if end - here < size + 4 or text[here] != c"\r" or text[here + 1] != c"\n":
             break
-        words.append(PyBytes_FromStringAndSize(text + here + 2, size))
+        argv.append(PyBytes_FromStringAndSize(text + here + 2, size))
         pos = here + 2 + size + 2
         count -= 1
     return pos
@@ -66,18 +66,18 @@ cdef class LongWord:
     def __dealloc__(self):
         Py_XDECREF(self._text)
 
-    cdef int _make_room(self, Py_ssize_t end) except -1:
+    cdef int _make_capacity(self, Py_ssize_t end) except -1:
         """Grows the buffer to hold the argument up to offset `end`."""
-        cdef Py_ssize_t room = PyBytes_GET_SIZE(<object> self._text)
-        if min(end, self._size) > room:
-            _PyBytes_Resize(&self._text, min(max(end, GROWTH * room), self._size))
+        cdef Py_ssize_t capacity = PyBytes_GET_SIZE(<object> self._text)
+        if min(end, self._size) > capacity:
+            _PyBytes_Resize(&self._text, min(max(end, GROWTH * capacity), self._size))
         return 0
 
     def take(self, bytes data not None, Py_ssize_t start):
         """Consumes this argument's bytes from `data`, starting at `start`; returns the end offset."""
         cdef Py_ssize_t end = min(PyBytes_GET_SIZE(data), start + self._size + LINE_END_BYTES - self.taken_bytes)
         if self.taken_bytes < self._size:
-            self._make_room(self.taken_bytes + end - start)
+            self._make_capacity(self.taken_bytes + end - start)
             memcpy(
                 PyBytes_AS_STRING(<object> self._text) + self.taken_bytes, PyBytes_AS_STRING(data) + start,
                 min(end - start, self._size - self.taken_bytes),
@@ -89,15 +89,15 @@ cdef class LongWord:
         """Reads from a socket, never past this argument; returns the byte count, 0 at EOF. Raises OSError."""
         cdef iovec[2] parts
         cdef char[LINE_END_BYTES] line_end
-        cdef Py_ssize_t room, at = min(self.taken_bytes, self._size)
+        cdef Py_ssize_t capacity, at = min(self.taken_bytes, self._size)
         cdef ssize_t got
-        self._make_room(at + 1)
-        room = PyBytes_GET_SIZE(<object> self._text)
-        parts[0].iov_base, parts[0].iov_len = PyBytes_AS_STRING(<object> self._text) + at, room - at
+        self._make_capacity(at + 1)
+        capacity = PyBytes_GET_SIZE(<object> self._text)
+        parts[0].iov_base, parts[0].iov_len = PyBytes_AS_STRING(<object> self._text) + at, capacity - at
         parts[1].iov_base, parts[1].iov_len = line_end, self._size + LINE_END_BYTES - max(self.taken_bytes, self._size)
-        got = readv(fd, parts, 1 if room < self._size else 2)
+        got = readv(fd, parts, 1 if capacity < self._size else 2)
         while got < 0 and errno == EINTR:
-            got = readv(fd, parts, 1 if room < self._size else 2)
+            got = readv(fd, parts, 1 if capacity < self._size else 2)
         if got < 0:
             raise OSError(errno, strerror(errno).decode())
         self.taken_bytes += got

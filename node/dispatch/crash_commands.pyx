@@ -26,7 +26,7 @@ cdef enum:
 
 cdef list _planes, _requests
 cdef tuple _with_secrets
-cdef Py_ssize_t _name_place
+cdef Py_ssize_t _name_position
 cdef bint _hides_arguments = True
 
 
@@ -34,9 +34,9 @@ def watch(list planes not None, list requests not None, type command_class not N
     """`requests` has the command and the arguments of each request that Python is running. `with_secrets` has the
     names of the commands whose arguments are never shown.
     """
-    global _planes, _requests, _with_secrets, _name_place
+    global _planes, _requests, _with_secrets, _name_position
     _planes, _requests, _with_secrets = planes, requests, with_secrets
-    _name_place = place_of(command_class, "name")
+    _name_position = place_of(command_class, "name")
     set_command_writer(_write_commands)
 
 
@@ -65,8 +65,8 @@ cdef void _write_compiled(Plane plane) noexcept nogil:
     name = _name_of(<PyObject*> plane._running.command)
     size = strcspn(name, b"|")
     # The arguments may already be those of the next request, which may be AUTH.
-    if plane.count and plane.sizes[0] == size and strncasecmp(plane.words[0], name, size) == 0:
-        _write_command(name, plane.words, plane.sizes, plane.count)
+    if plane.argc and plane.sizes[0] == size and strncasecmp(plane.argv[0], name, size) == 0:
+        _write_command(name, plane.argv, plane.sizes, plane.argc)
     else:
         _write_command(name, NULL, NULL, 0)
 
@@ -82,7 +82,7 @@ cdef void _write_request(PyObject* request) noexcept nogil:
 
 
 cdef const char* _name_of(PyObject* command) noexcept nogil:
-    return text_of((<PyObject**> (<char*> command + _name_place))[0])
+    return text_of((<PyObject**> (<char*> command + _name_position))[0])
 
 
 cdef void _write_command(const char* name, const char** texts, const size_t* sizes, Py_ssize_t count) noexcept nogil:

@@ -18,13 +18,13 @@ cdef enum:
     ID_BYTES = 8
 
 
-cdef inline uint64_t _id_at(const char* ids, size_t place) noexcept nogil:
+cdef inline uint64_t _id_at(const char* ids, size_t position) noexcept nogil:
     cdef uint64_t id
-    memcpy(&id, ids + place * ID_BYTES, ID_BYTES)
+    memcpy(&id, ids + position * ID_BYTES, ID_BYTES)
     return id
 
 
-cdef size_t _place_for(const char* ids, size_t count, uint64_t id) noexcept nogil:
+cdef size_t _position_for(const char* ids, size_t count, uint64_t id) noexcept nogil:
     """The index at which `id` is, or would be inserted, in an array of `count` entries."""
     cdef size_t first = 0, middle
     cdef uint64_t found
@@ -58,15 +58,15 @@ cdef class TrackedKeys:
         cdef uint64_t* entry = find(&self._table, key, size, hashed)
         cdef char* record
         cdef char* ids
-        cdef size_t count, place
+        cdef size_t count, position
         if entry == NULL:
             insert(&self._table, new_record(key, size, STRING, <char*> &id, ID_BYTES, 0, NULL), hashed)
             self.item_count += 1
             return
         record = record_at(entry)
         ids, count = value_of(record), value_bytes(record) // ID_BYTES
-        place = _place_for(ids, count, id)
-        if place < count and _id_at(ids, place) == id:
+        position = _position_for(ids, count, id)
+        if position < count and _id_at(ids, position) == id:
             return
         if _id_at(ids, count - 1):
             record = changed_record(record, STRING, NULL, 2 * count * ID_BYTES)
@@ -75,8 +75,8 @@ cdef class TrackedKeys:
             replace(entry, record)
             ids = value_of(record)
             count *= 2
-        ids += place * ID_BYTES
-        memmove(ids + ID_BYTES, ids, (count - place - 1) * ID_BYTES)
+        ids += position * ID_BYTES
+        memmove(ids + ID_BYTES, ids, (count - position - 1) * ID_BYTES)
         memcpy(ids, &id, ID_BYTES)
         self.item_count += 1
 
@@ -84,13 +84,13 @@ cdef class TrackedKeys:
         """Removes a key; returns the ids of the clients that cached it."""
         cdef char* record = take_record(&self._table, key, size, hash_of(key, size))
         cdef list holders = []
-        cdef size_t place
+        cdef size_t position
         if record == NULL:
             return holders
-        for place in range(value_bytes(record) // ID_BYTES):
-            if not _id_at(value_of(record), place):
+        for position in range(value_bytes(record) // ID_BYTES):
+            if not _id_at(value_of(record), position):
                 break
-            holders.append(_id_at(value_of(record), place))
+            holders.append(_id_at(value_of(record), position))
         free_record(record)
         self.item_count -= len(holders)
         return holders
@@ -103,12 +103,12 @@ cdef class TrackedKeys:
 
     def names(self):
         """All keys."""
-        cdef size_t index = 0, place = 0
+        cdef size_t index = 0, position = 0
         cdef list names = []
-        cdef char* record = following(&self._table, &index, &place)
+        cdef char* record = following(&self._table, &index, &position)
         while record != NULL:
             names.append(PyBytes_FromStringAndSize(key_of(record), key_bytes(record)))
-            record = following(&self._table, &index, &place)
+            record = following(&self._table, &index, &position)
         return names
 
     def random(self, rng):

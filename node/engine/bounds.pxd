@@ -16,7 +16,7 @@ cdef extern from * nogil:
     #define shoal_bound(block, size, room) ((void) (block), (void) (size))
     #endif
     """
-    void _bound "shoal_bound"(const char* block, size_t size, size_t room)
+    void _bound "shoal_bound"(const char* block, size_t size, size_t capacity)
 
 
 cdef inline char* bounded(char* block, size_t size) noexcept nogil:

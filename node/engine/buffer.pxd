@@ -11,16 +11,16 @@ cdef enum:
 cdef struct Buffer:  # all zeros: empty
     char* start
     size_t size  # bytes that are in use
-    size_t room
+    size_t capacity
 
 
 cdef inline char* reserve(Buffer* buffer, size_t more) noexcept nogil:
     """Reserves `more` bytes at the end and returns their address. The existing content may move."""
-    cdef size_t room = buffer.size + more
-    if room >= buffer.room:  # never returns NULL, which memcpy may not be given even for 0 bytes
-        room += (room >> 1) + 64
-        buffer.start = <char*> resized(buffer.start, room)
-        buffer.room = room
+    cdef size_t capacity = buffer.size + more
+    if capacity >= buffer.capacity:  # never returns NULL, which memcpy may not be given even for 0 bytes
+        capacity += (capacity >> 1) + 64
+        buffer.start = <char*> resized(buffer.start, capacity)
+        buffer.capacity = capacity
     return buffer.start + buffer.size
 
 
@@ -32,10 +32,10 @@ cdef inline void append(Buffer* buffer, const void* data, size_t size) noexcept 
 cdef inline void clear(Buffer* buffer) noexcept nogil:
     """Empties the buffer, and frees its memory if the capacity is large."""
     buffer.size = 0
-    if buffer.room > KEPT_BYTES:
+    if buffer.capacity > KEPT_BYTES:
         close(buffer)
 
 
 cdef inline void close(Buffer* buffer) noexcept nogil:
     free(buffer.start)
-    buffer.start, buffer.size, buffer.room = NULL, 0, 0
+    buffer.start, buffer.size, buffer.capacity = NULL, 0, 0

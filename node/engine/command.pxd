@@ -10,7 +10,7 @@ cdef class Whole:
 cdef Request called  # shared by all calls from Python
 
 
-cdef Whole whole(Handler handler)
-cdef Request run_words(Whole command, call, list argv, bint again)
+cdef Whole engine_handler(Handler handler)
+cdef Request run_args(Whole command, call, list argv, bint again)
 cdef list changes_in(Request request)
-cdef list retold_in(Request request, int db)
+cdef list rewritten_in(Request request, int db)

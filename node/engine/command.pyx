@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Calling the engine's handlers from Python: the dispatcher's full path, blocked clients, modules, tests.
 
-    compiled(whole(zcard), b"ZCARD", "Returns how many members a sorted set has.", arity=2, …)
+    compiled(engine_handler(zcard), b"ZCARD", "Returns how many members a sorted set has.", arity=2, …)
 
 declares such a command (node.registry.spec). It is called like any other: `run(call, argv)`.
 """
@@ -10,7 +10,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from cpython.object cimport PyObject
 
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.request cimport NOT_RETOLD
+from node.engine.request cimport NOT_REWRITTEN
 
 from node.base.errors import CommandError
 from node.engine.events import EventClass
@@ -35,18 +35,18 @@ cdef class Whole:
 
         Raises CommandError.
         """
-        cdef Request request = run_words(self, call, argv, False)
+        cdef Request request = run_args(self, call, argv, False)
         cdef Keyspace db = call.db
         cdef object changes = call.changes
-        if request.refusal.size:
-            raise CommandError(PyBytes_FromStringAndSize(request.refusal.start, request.refusal.size))
+        if request.error.size:
+            raise CommandError(PyBytes_FromStringAndSize(request.error.start, request.error.size))
         if request.change_count:
             for at in range(request.part_count):
                 part = &request.parts[at]
                 changes.note_part(len(changes.log) + part.change, PyBytes_FromStringAndSize(part.name, part.size))
             changes.log += changes_in(request)
-        if request.retold_count != NOT_RETOLD and (request.is_followed or request.waits):
-            told = retold_in(request, db.index)
+        if request.rewritten_count != NOT_REWRITTEN and (request.is_followed or request.waits):
+            told = rewritten_in(request, db.index)
             if request.waits:
                 _, words = told.pop()
                 changes.rewritten = told
@@ -59,22 +59,22 @@ cdef class Whole:
         return reply
 
 
-cdef Request run_words(Whole command, call, list argv, bint again):
+cdef Request run_args(Whole command, call, list argv, bint again):
     """Runs a command for the session of `call`. Returns `called`, which has the result until the next run."""
     cdef Request request = called
     cdef object changes = call.changes, session = call.session
-    cdef object word
+    cdef object arg
     cdef int at, count = <int> len(argv)
-    request.make_room(count)
+    request.reserve_args(count)
     for at in range(count):
-        word = <object> borrowed_item(argv, at)
-        request.words[at], request.sizes[at] = PyBytes_AS_STRING(word), PyBytes_GET_SIZE(word)
-    request.count = count
-    request.placed_word = 0
+        arg = <object> borrowed_item(argv, at)
+        request.argv[at], request.sizes[at] = PyBytes_AS_STRING(arg), PyBytes_GET_SIZE(arg)
+    request.argc = count
+    request.placed_arg = 0
     request.db, request.now_ms, request.version = call.db, call.now_ms, call.reply.version
     request.notes_new, request.on_missed = changes.notes_new, changes.on_missed
     request.notes_replaced, request.notes_parts = changes.notes_replaced, changes.notes_parts
-    request.out_bytes, request.obeys = 0, session.from_primary
+    request.out_bytes, request.from_primary = 0, session.from_primary
     request.rights, request.in_unit = session.rights, session.deny_blocking
     request.is_followed, request.tries_again = bool(changes.sinks), again
     request.session = <PyObject*> session
@@ -84,7 +84,7 @@ cdef Request run_words(Whole command, call, list argv, bint again):
     return request
 
 
-cdef Whole whole(Handler handler):
+cdef Whole engine_handler(Handler handler):
     cdef Whole made = Whole()
     made.run = handler
     return made
@@ -100,10 +100,10 @@ cdef list changes_in(Request request):
     return found
 
 
-cdef list retold_in(Request request, int db):
+cdef list rewritten_in(Request request, int db):
     """The commands to propagate instead of the request, in the format of node.keyspace.changes."""
-    cdef const char* text = request.retold.start
-    cdef const char* end = text + request.retold.size
+    cdef const char* text = request.rewritten.start
+    cdef const char* end = text + request.rewritten.size
     cdef list told = [], words
     cdef size_t size
     cdef int _, count

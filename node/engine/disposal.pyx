@@ -24,7 +24,7 @@ cdef struct Pending:
 
 
 cdef Pending* _queue = NULL
-cdef size_t _size = 0, _room = 0
+cdef size_t _size = 0, _capacity = 0
 cdef size_t _pending = 0, _freed = 0  # whole objects only: parts of other objects do not count
 cdef bint[REASONS] _later
 cdef int _reason = REPLACED
@@ -49,7 +49,7 @@ cdef bint may_wait(int reason) noexcept nogil:
 
 cdef void let_go(void* thing, Free free) noexcept nogil:
     """Frees an object that has no owner left, either completely or by queueing the rest for later."""
-    global _queue, _pieces, _size, _room, _pending
+    global _queue, _pieces, _size, _capacity, _pending
     cdef size_t at = 0
     if not _later[_reason]:
         while free(thing, &at):
@@ -59,9 +59,9 @@ cdef void let_go(void* thing, Free free) noexcept nogil:
         _pieces -= 1
         if not free(thing, &at):
             return
-    if _size == _room:
-        _room = 2 * _room or 64
-        _queue = <Pending*> resized(_queue, _room * sizeof(Pending))
+    if _size == _capacity:
+        _capacity = 2 * _capacity or 64
+        _queue = <Pending*> resized(_queue, _capacity * sizeof(Pending))
     _queue[_size] = Pending(thing, free, at, _reason != IN_SLICES)
     _pending += _queue[_size].counts
     _size += 1

@@ -4,7 +4,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 cdef enum:
-    FEW_PLACES = 64
+    FEW_POSITIONS = 64
 
 
 cdef struct Place:
@@ -17,16 +17,16 @@ cdef struct Index:
     Place* places
     size_t mask
     int shift
-    Place[FEW_PLACES] few
+    Place[FEW_POSITIONS] few
 
 
 cdef uint64_t secret
 
 
-cdef inline uint64_t _word(const char* at) noexcept nogil:
-    cdef uint64_t word
-    memcpy(&word, at, 8)
-    return word
+cdef inline uint64_t _arg(const char* at) noexcept nogil:
+    cdef uint64_t arg
+    memcpy(&arg, at, 8)
+    return arg
 
 
 cdef inline uint64_t quick_hash(const char* text, size_t size) noexcept nogil:
@@ -34,12 +34,12 @@ cdef inline uint64_t quick_hash(const char* text, size_t size) noexcept nogil:
     cdef uint64_t mixed = size, last = 0
     cdef uint32_t low, high
     while size > 8:
-        mixed = (mixed ^ _word(text)) * secret
+        mixed = (mixed ^ _arg(text)) * secret
         mixed ^= mixed >> 32
         text += 8
         size -= 8
     if size == 8:
-        last = _word(text)
+        last = _arg(text)
     elif size >= 4:
         memcpy(&low, text, 4)
         memcpy(&high, text + size - 4, 4)
@@ -52,31 +52,31 @@ cdef inline uint64_t quick_hash(const char* text, size_t size) noexcept nogil:
     return (mixed ^ mixed >> 32) * secret
 
 
-cdef inline Place* find_place(const Index* index, const char* text, size_t size) noexcept nogil:
+cdef inline Place* find_position(const Index* index, const char* text, size_t size) noexcept nogil:
     """The entry that holds the string, or the free entry to insert it into."""
     cdef uint64_t hashed = quick_hash(text, size)
     cdef size_t at = <size_t> (hashed >> index.shift)
     cdef uint32_t tag = <uint32_t> hashed
-    cdef Place* place = &index.places[at]
-    while place.text != NULL:
-        if place.tag == tag and place.size == size and memcmp(place.text, text, size) == 0:
-            return place
+    cdef Place* position = &index.places[at]
+    while position.text != NULL:
+        if position.tag == tag and position.size == size and memcmp(position.text, text, size) == 0:
+            return position
         at = (at + 1) & index.mask
-        place = &index.places[at]
-    place.tag = tag
-    return place
+        position = &index.places[at]
+    position.tag = tag
+    return position
 
 
 cdef inline bint is_indexed(const Index* index, const char* text, size_t size) noexcept nogil:
-    return find_place(index, text, size).text != NULL
+    return find_position(index, text, size).text != NULL
 
 
 cdef inline bint add_new(Index* index, const char* text, size_t size) noexcept nogil:
     """Adds a string, which must not move afterwards; False if an equal one is present."""
-    cdef Place* place = find_place(index, text, size)
-    if place.text != NULL:
+    cdef Place* position = find_position(index, text, size)
+    if position.text != NULL:
         return False
-    place.text, place.size = text, <uint32_t> size
+    position.text, position.size = text, <uint32_t> size
     return True
 
 

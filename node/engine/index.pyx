@@ -21,7 +21,7 @@ cdef void open_index(Index* index, size_t count) noexcept nogil:
         places *= 2
         index.shift -= 1
     index.mask = places - 1
-    index.places = &index.few[0] if places <= FEW_PLACES else <Place*> allocate(places * sizeof(Place))
+    index.places = &index.few[0] if places <= FEW_POSITIONS else <Place*> allocate(places * sizeof(Place))
     memset(index.places, 0, places * sizeof(Place))
 
 

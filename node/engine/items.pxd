@@ -47,28 +47,28 @@ cdef inline char* write_item(char* to, const char* text, size_t size) noexcept n
     return to + size
 
 
-cdef inline const char* find_item(const char* item, const char* end, const char* text, size_t size, size_t* place) noexcept nogil:
-    """The item before `end` that equals `text`, or NULL. Sets `place` to its index."""
+cdef inline const char* find_item(const char* item, const char* end, const char* text, size_t size, size_t* position) noexcept nogil:
+    """The item before `end` that equals `text`, or NULL. Sets `position` to its index."""
     cdef size_t before = 0
     if size >= LONG_ITEM:
-        return _find_long(item, end, text, size, place)
+        return _find_long(item, end, text, size, position)
     while item < end:
         if <unsigned char> item[0] == size and memcmp(item + 1, text, size) == 0:
-            place[0] = before
+            position[0] = before
             return item
         item = skip_item(item)
         before += 1
     return NULL
 
 
-cdef inline const char* _find_long(const char* item, const char* end, const char* text, size_t size, size_t* place) noexcept nogil:
+cdef inline const char* _find_long(const char* item, const char* end, const char* text, size_t size, size_t* position) noexcept nogil:
     cdef size_t before = 0, found_size
     cdef const char* found
     cdef const char* next_item
     while item < end:
         next_item = read_item(item, &found, &found_size)
         if found_size == size and memcmp(found, text, size) == 0:
-            place[0] = before
+            position[0] = before
             return item
         item = next_item
         before += 1

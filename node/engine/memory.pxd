@@ -1,7 +1,7 @@
 """Allocation of records and of all other engine memory: see memory.pyx."""
 
 cdef extern from *:
-    void prefetch "__builtin_prefetch"(const void* place) noexcept nogil
+    void prefetch "__builtin_prefetch"(const void* position) noexcept nogil
 
 
 cdef enum:
@@ -21,7 +21,7 @@ cdef inline size_t block_bytes(size_t size) noexcept nogil:
     return (size + STEP_BYTES - 1) & ~<size_t> (STEP_BYTES - 1)
 
 
-cdef inline void approach_block(const char* block) noexcept nogil:
+cdef inline void prefetch_block(const char* block) noexcept nogil:
     """Prefetches a block that is about to be freed, and its page's header."""
     prefetch(block)
     prefetch(<const void*> (<size_t> block & ~<size_t> (PAGE_BYTES - 1)))

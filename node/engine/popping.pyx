@@ -9,24 +9,24 @@ cdef bint read_wanted(Request request, int numkeys_at, const char* start, const 
     cdef int64_t numkeys
     cdef int where
     wanted.count = 1
-    if not parse_integer(request.words[numkeys_at], request.sizes[numkeys_at], &numkeys) or numkeys < 1:
-        request.refuse(b"ERR numkeys should be greater than 0")
+    if not parse_integer(request.argv[numkeys_at], request.sizes[numkeys_at], &numkeys) or numkeys < 1:
+        request.reply_error(b"ERR numkeys should be greater than 0")
         return False
-    if numkeys > request.count - numkeys_at - 2:
-        request.refuse_syntax()
+    if numkeys > request.argc - numkeys_at - 2:
+        request.reply_syntax_error()
         return False
     wanted.first = numkeys_at + 1
     wanted.end = where = wanted.first + <int> numkeys
-    wanted.from_start = request.is_word(where, start)
-    if not wanted.from_start and not request.is_word(where, end):
-        request.refuse_syntax()
+    wanted.from_start = request.arg_is(where, start)
+    if not wanted.from_start and not request.arg_is(where, end):
+        request.reply_syntax_error()
         return False
-    if request.count == where + 1:
+    if request.argc == where + 1:
         return True
-    if request.count < where + 3 or not request.is_word(where + 1, b"count"):
-        request.refuse_syntax()
-    elif not parse_integer(request.words[where + 2], request.sizes[where + 2], &wanted.count) or wanted.count < 1:
-        request.refuse(b"ERR count should be greater than 0")
-    elif request.count > where + 3:
-        request.refuse_syntax()
-    return not request.refusal.size
+    if request.argc < where + 3 or not request.arg_is(where + 1, b"count"):
+        request.reply_syntax_error()
+    elif not parse_integer(request.argv[where + 2], request.sizes[where + 2], &wanted.count) or wanted.count < 1:
+        request.reply_error(b"ERR count should be greater than 0")
+    elif request.argc > where + 3:
+        request.reply_syntax_error()
+    return not request.error.size

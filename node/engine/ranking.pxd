@@ -10,12 +10,12 @@ cdef struct Entry:
 
 cdef struct Chunk:
     Entry* memory
-    uint16_t first, count, room  # `first`: the number of unused positions before the entries
+    uint16_t first, count, capacity  # `first`: the number of unused positions before the entries
 
 
 cdef struct Ranking:  # all zeros: empty
     Chunk* chunks
-    Py_ssize_t size, room  # of chunks
+    Py_ssize_t size, capacity  # of chunks
     Py_ssize_t count  # of entries
 
 
@@ -27,24 +27,24 @@ cdef inline Entry* entries_of(const Chunk* chunk) noexcept nogil:
     return chunk.memory + chunk.first
 
 
-cdef inline Entry* entry_in(const Ranking* ranking, const Place* place) noexcept nogil:
-    return entries_of(&ranking.chunks[place.chunk]) + place.at
+cdef inline Entry* entry_in(const Ranking* ranking, const Place* position) noexcept nogil:
+    return entries_of(&ranking.chunks[position.chunk]) + position.at
 
 
-cdef inline void move_on(const Ranking* ranking, Place* place) noexcept nogil:
+cdef inline void move_on(const Ranking* ranking, Place* position) noexcept nogil:
     """Advances to the next entry."""
-    place.at += 1
-    if place.at == ranking.chunks[place.chunk].count:
-        place.chunk += 1
-        place.at = 0
+    position.at += 1
+    if position.at == ranking.chunks[position.chunk].count:
+        position.chunk += 1
+        position.at = 0
 
 
-cdef inline void move_back(const Ranking* ranking, Place* place) noexcept nogil:
-    """Steps back to the previous entry. Before the first entry, `place` is invalid."""
-    if place.at == 0:
-        place.chunk -= 1
-        place.at = ranking.chunks[place.chunk].count if place.chunk >= 0 else 0
-    place.at -= 1
+cdef inline void move_back(const Ranking* ranking, Place* position) noexcept nogil:
+    """Steps back to the previous entry. Before the first entry, `position` is invalid."""
+    if position.at == 0:
+        position.chunk -= 1
+        position.at = ranking.chunks[position.chunk].count if position.chunk >= 0 else 0
+    position.at -= 1
 
 
 cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil
@@ -52,7 +52,7 @@ cdef void take_entry(Ranking* ranking, const char* record, double score) noexcep
 cdef Entry* entry_of(const Ranking* ranking, const char* record, double score) noexcept nogil
 cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noexcept nogil
 cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member, size_t size) noexcept nogil
-cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* place) noexcept nogil
+cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* position) noexcept nogil
 cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcept nogil
 cdef void sort_entries(Entry* entries, Py_ssize_t count) noexcept nogil
 cdef bint close_chunks(Ranking* ranking) noexcept nogil

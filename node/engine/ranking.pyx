@@ -42,95 +42,95 @@ cdef inline bint _is_before(const Entry* entry, double score, const char* member
 
 cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil:
     """Adds a record of the table."""
-    cdef Place place
+    cdef Place position
     cdef Entry* entry
     if not ranking.size:
         _new_chunk(ranking, 0, SPARE_ENTRIES)
-    _seek(ranking, score, key_of(record), key_bytes(record), &place)
-    if ranking.chunks[place.chunk].count == CHUNK_ENTRIES:
-        if place.at == CHUNK_ENTRIES:  # after all others
-            _new_chunk(ranking, place.chunk + 1, HALF_ENTRIES)
-            place.chunk, place.at = place.chunk + 1, 0
+    _seek(ranking, score, key_of(record), key_bytes(record), &position)
+    if ranking.chunks[position.chunk].count == CHUNK_ENTRIES:
+        if position.at == CHUNK_ENTRIES:  # after all others
+            _new_chunk(ranking, position.chunk + 1, HALF_ENTRIES)
+            position.chunk, position.at = position.chunk + 1, 0
         else:
-            _split(ranking, place.chunk)
-            if place.at > HALF_ENTRIES:
-                place.chunk, place.at = place.chunk + 1, place.at - HALF_ENTRIES
-    _open(&ranking.chunks[place.chunk], place.at)
-    entry = entry_in(ranking, &place)
+            _split(ranking, position.chunk)
+            if position.at > HALF_ENTRIES:
+                position.chunk, position.at = position.chunk + 1, position.at - HALF_ENTRIES
+    _open(&ranking.chunks[position.chunk], position.at)
+    entry = entry_in(ranking, &position)
     entry.score, entry.record = score, record
     ranking.count += 1
 
 
 cdef void take_entry(Ranking* ranking, const char* record, double score) noexcept nogil:
     """Removes the entry of a record, which must be present with this score."""
-    cdef Place place
+    cdef Place position
     cdef Chunk* chunk
     cdef Entry* entries
-    _seek(ranking, score, key_of(record), key_bytes(record), &place)
-    chunk = &ranking.chunks[place.chunk]
+    _seek(ranking, score, key_of(record), key_bytes(record), &position)
+    chunk = &ranking.chunks[position.chunk]
     entries = entries_of(chunk)
-    if 2 * place.at < chunk.count:
-        memmove(entries + 1, entries, place.at * sizeof(Entry))
+    if 2 * position.at < chunk.count:
+        memmove(entries + 1, entries, position.at * sizeof(Entry))
         chunk.first += 1
     else:
-        memmove(entries + place.at, entries + place.at + 1, (chunk.count - place.at - 1) * sizeof(Entry))
+        memmove(entries + position.at, entries + position.at + 1, (chunk.count - position.at - 1) * sizeof(Entry))
     chunk.count -= 1
     ranking.count -= 1
     if chunk.count < JOIN_BELOW:
-        _join(ranking, place.chunk)
+        _join(ranking, position.chunk)
 
 
 cdef Entry* entry_of(const Ranking* ranking, const char* record, double score) noexcept nogil:
     """The entry of a record that is present with this score. The caller may swap in a record of that name."""
-    cdef Place place
-    _seek(ranking, score, key_of(record), key_bytes(record), &place)
-    return entry_in(ranking, &place)
+    cdef Place position
+    _seek(ranking, score, key_of(record), key_bytes(record), &position)
+    return entry_in(ranking, &position)
 
 
 cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
     """Removes the entries from rank `start`, which must exist, up to but not including `stop`."""
-    cdef Place place
+    cdef Place position
     cdef Chunk* chunk
     cdef Py_ssize_t gone, left = stop - start, at
-    locate(ranking, start, &place)
+    locate(ranking, start, &position)
     ranking.count -= left
     while left:
-        chunk = &ranking.chunks[place.chunk]
-        gone = min(left, chunk.count - place.at)
+        chunk = &ranking.chunks[position.chunk]
+        gone = min(left, chunk.count - position.at)
         left -= gone
         chunk.count -= <uint16_t> gone
         memmove(
-            entries_of(chunk) + place.at, entries_of(chunk) + place.at + gone, (chunk.count - place.at) * sizeof(Entry)
+            entries_of(chunk) + position.at, entries_of(chunk) + position.at + gone, (chunk.count - position.at) * sizeof(Entry)
         )
         if chunk.count:
-            place.chunk += 1
+            position.chunk += 1
         else:
-            _drop(ranking, place.chunk)
-        place.at = 0
-    for at in range(min(place.chunk, ranking.size) - 1, max(place.chunk - 3, -1), -1):  # two may have become smaller
+            _drop(ranking, position.chunk)
+        position.at = 0
+    for at in range(min(position.chunk, ranking.size) - 1, max(position.chunk - 3, -1), -1):  # two may have become smaller
         if ranking.chunks[at].count < JOIN_BELOW:
             _join(ranking, at)
 
 
 cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member, size_t size) noexcept nogil:
     """How many entries sort before this score and member, which need not be present."""
-    cdef Place place
+    cdef Place position
     cdef Py_ssize_t rank, at
     if not ranking.count:
         return 0
-    _seek(ranking, score, member, size, &place)
-    if 2 * place.chunk < ranking.size:
-        rank = place.at
-        for at in range(place.chunk):
+    _seek(ranking, score, member, size, &position)
+    if 2 * position.chunk < ranking.size:
+        rank = position.at
+        for at in range(position.chunk):
             rank += ranking.chunks[at].count
         return rank
-    rank = ranking.count + place.at
-    for at in range(place.chunk, ranking.size):
+    rank = ranking.count + position.at
+    for at in range(position.chunk, ranking.size):
         rank -= ranking.chunks[at].count
     return rank
 
 
-cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* place) noexcept nogil:
+cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* position) noexcept nogil:
     """Finds the position of the entry with this rank, which must exist."""
     cdef Py_ssize_t at = 0, before = 0
     if 2 * rank < ranking.count:
@@ -142,7 +142,7 @@ cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* place) noexcept
         while rank < before:
             at -= 1
             before -= ranking.chunks[at].count
-    place.chunk, place.at = at, rank - before
+    position.chunk, position.at = at, rank - before
 
 
 cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcept nogil:
@@ -194,14 +194,14 @@ cdef size_t ranking_bytes(const Ranking* ranking) noexcept nogil:
     cdef Py_ssize_t at
     cdef size_t entries = 0
     for at in range(ranking.size):
-        entries += ranking.chunks[at].room
-    return entries * sizeof(Entry) + ranking.size * BLOCK_BYTES + ranking.room * sizeof(Chunk)
+        entries += ranking.chunks[at].capacity
+    return entries * sizeof(Entry) + ranking.size * BLOCK_BYTES + ranking.capacity * sizeof(Chunk)
 
 
 # Chunks
 
 
-cdef void _seek(const Ranking* ranking, double score, const char* member, size_t size, Place* place) noexcept nogil:
+cdef void _seek(const Ranking* ranking, double score, const char* member, size_t size, Place* position) noexcept nogil:
     """Finds an entry's position, or where it would be inserted. There must be at least one chunk."""
     cdef Py_ssize_t low = 0, high = ranking.size - 1, middle
     cdef const Chunk* chunk
@@ -213,7 +213,7 @@ cdef void _seek(const Ranking* ranking, double score, const char* member, size_t
             low = middle + 1
         else:
             high = middle
-    place.chunk = low
+    position.chunk = low
     chunk = &ranking.chunks[low]
     entries = entries_of(chunk)
     low, high = 0, chunk.count
@@ -223,46 +223,46 @@ cdef void _seek(const Ranking* ranking, double score, const char* member, size_t
             low = middle + 1
         else:
             high = middle
-    place.at = low
+    position.at = low
 
 
-cdef void _open(Chunk* chunk, Py_ssize_t place) noexcept nogil:
+cdef void _open(Chunk* chunk, Py_ssize_t position) noexcept nogil:
     """Opens a gap for an entry. The chunk must not be full."""
-    cdef size_t room
-    if chunk.first and (2 * place < chunk.count or chunk.first + chunk.count == chunk.room):
+    cdef size_t capacity
+    if chunk.first and (2 * position < chunk.count or chunk.first + chunk.count == chunk.capacity):
         chunk.first -= 1
-        memmove(entries_of(chunk), entries_of(chunk) + 1, place * sizeof(Entry))
+        memmove(entries_of(chunk), entries_of(chunk) + 1, position * sizeof(Entry))
     else:
-        if chunk.count == chunk.room:
-            room = min(chunk.room + (chunk.room >> 2) + SPARE_ENTRIES, CHUNK_ENTRIES)
-            chunk.memory = <Entry*> resized(chunk.memory, room * sizeof(Entry))
-            chunk.room = <uint16_t> room
-        memmove(entries_of(chunk) + place + 1, entries_of(chunk) + place, (chunk.count - place) * sizeof(Entry))
+        if chunk.count == chunk.capacity:
+            capacity = min(chunk.capacity + (chunk.capacity >> 2) + SPARE_ENTRIES, CHUNK_ENTRIES)
+            chunk.memory = <Entry*> resized(chunk.memory, capacity * sizeof(Entry))
+            chunk.capacity = <uint16_t> capacity
+        memmove(entries_of(chunk) + position + 1, entries_of(chunk) + position, (chunk.count - position) * sizeof(Entry))
     chunk.count += 1
 
 
-cdef void _new_chunk(Ranking* ranking, Py_ssize_t at, size_t room) noexcept nogil:
+cdef void _new_chunk(Ranking* ranking, Py_ssize_t at, size_t capacity) noexcept nogil:
     """Makes an empty chunk before the one at `at`."""
     cdef Chunk* chunk
-    if ranking.size == ranking.room:
-        ranking.room += (ranking.room >> 2) + 1
-        ranking.chunks = <Chunk*> resized(ranking.chunks, ranking.room * sizeof(Chunk))
+    if ranking.size == ranking.capacity:
+        ranking.capacity += (ranking.capacity >> 2) + 1
+        ranking.chunks = <Chunk*> resized(ranking.chunks, ranking.capacity * sizeof(Chunk))
     chunk = &ranking.chunks[at]
     memmove(chunk + 1, chunk, (ranking.size - at) * sizeof(Chunk))
-    chunk.memory, chunk.room = <Entry*> allocate(room * sizeof(Entry)), <uint16_t> room
+    chunk.memory, chunk.capacity = <Entry*> allocate(capacity * sizeof(Entry)), <uint16_t> capacity
     chunk.first = chunk.count = 0
     ranking.size += 1
 
 
 cdef void _split(Ranking* ranking, Py_ssize_t at) noexcept nogil:
     """Moves the upper half of a full chunk to a new one."""
-    cdef size_t room = HALF_ENTRIES + HALF_ENTRIES // 4
+    cdef size_t capacity = HALF_ENTRIES + HALF_ENTRIES // 4
     cdef Chunk* chunk
-    _new_chunk(ranking, at + 1, room)
+    _new_chunk(ranking, at + 1, capacity)
     chunk = &ranking.chunks[at]
     memcpy(chunk[1].memory, chunk.memory + HALF_ENTRIES, HALF_ENTRIES * sizeof(Entry))
     chunk.count = chunk[1].count = HALF_ENTRIES
-    chunk.memory, chunk.room = <Entry*> resized(chunk.memory, room * sizeof(Entry)), <uint16_t> room
+    chunk.memory, chunk.capacity = <Entry*> resized(chunk.memory, capacity * sizeof(Entry)), <uint16_t> capacity
 
 
 cdef void _join(Ranking* ranking, Py_ssize_t at) noexcept nogil:
@@ -281,7 +281,7 @@ cdef void _join(Ranking* ranking, Py_ssize_t at) noexcept nogil:
     memcpy(memory + chunk.count, entries_of(chunk + 1), chunk[1].count * sizeof(Entry))
     free(chunk.memory)
     chunk.memory, chunk.first = memory, 0
-    chunk.room = chunk.count = <uint16_t> total
+    chunk.capacity = chunk.count = <uint16_t> total
     _drop(ranking, at + 1)
 
 

@@ -34,7 +34,7 @@ cdef enum:
 
     SHORT_HEAD_BYTES = 4
     LONG_HEAD_BYTES = 16
-    DEADLINE_BYTES = 8
+    EXPIRY_BYTES = 8
     NOTE_BYTES = 4
     STRING_BYTES_MAX = 16384  # of a string that is copied into its record
 
@@ -93,7 +93,7 @@ cdef inline Value* big_value(const char* record) noexcept nogil:
     return value
 
 
-cdef inline int64_t deadline_of(const char* record) noexcept nogil:
+cdef inline int64_t expiry_of(const char* record) noexcept nogil:
     """The deadline of a TIMED record."""
     cdef int64_t deadline_ms
     memcpy(&deadline_ms, record + (LONG_HEAD_BYTES if record[0] & LONG else SHORT_HEAD_BYTES), 8)
@@ -117,7 +117,7 @@ cdef char* new_record(
     const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t deadline_ms, char* old
 ) noexcept nogil
 cdef char* changed_record(const char* old, int kind, const char* value, size_t value_size) noexcept nogil
-cdef char* stretched_record(char* old, size_t place, size_t gone, size_t more) noexcept nogil
+cdef char* stretched_record(char* old, size_t position, size_t gone, size_t more) noexcept nogil
 cdef char* timed_record(char* old, int64_t deadline_ms) noexcept nogil
 cdef char* noted_record(char* old) noexcept nogil
 cdef size_t record_bytes(const char* record) noexcept nogil

@@ -25,7 +25,7 @@ cdef char* _bare_record(
     """Like `new_record`, but leaves the value unwritten."""
     cdef bint is_long = key_size > 255 or value_size > SHORT_VALUE_MAX
     cdef size_t head = LONG_HEAD_BYTES if is_long else SHORT_HEAD_BYTES
-    cdef size_t size = head + (DEADLINE_BYTES if deadline_ms else 0) + ((kind & NOTED) >> 3) + key_size + value_size
+    cdef size_t size = head + (EXPIRY_BYTES if deadline_ms else 0) + ((kind & NOTED) >> 3) + key_size + value_size
     cdef char* record = old
     cdef uint32_t long_key = <uint32_t> key_size
     if old == NULL or record_bytes(old) != block_bytes(size):
@@ -41,8 +41,8 @@ cdef char* _bare_record(
         record[1] = <char> key_size
     _set_value_bytes(record, value_size)
     if deadline_ms:
-        memcpy(record + head, &deadline_ms, DEADLINE_BYTES)
-        head += DEADLINE_BYTES
+        memcpy(record + head, &deadline_ms, EXPIRY_BYTES)
+        head += EXPIRY_BYTES
     if kind & NOTED:
         memset(record + head, 0, NOTE_BYTES)
         head += NOTE_BYTES
@@ -83,7 +83,7 @@ cdef char* changed_record(const char* old, int kind, const char* value, size_t v
     """
     cdef char* record = _bare_record(
         key_of(old), key_bytes(old), kind | (old[0] & NOTED), value_size,
-        deadline_of(old) if old[0] & TIMED else 0, NULL
+        expiry_of(old) if old[0] & TIMED else 0, NULL
     )
     if record[0] & NOTED:
         write_note(record, note_of(old))
@@ -92,23 +92,23 @@ cdef char* changed_record(const char* old, int kind, const char* value, size_t v
     return record
 
 
-cdef char* stretched_record(char* old, size_t place, size_t gone, size_t more) noexcept nogil:
-    """Replaces `gone` bytes at offset `place` of the value with `more` bytes, which the caller then writes.
+cdef char* stretched_record(char* old, size_t position, size_t gone, size_t more) noexcept nogil:
+    """Replaces `gone` bytes at offset `position` of the value with `more` bytes, which the caller then writes.
 
     Returns the resulting record; `old` must not be used again.
     """
     cdef char* value = value_of(old)
-    cdef size_t size = value_bytes(old), rest = size - place - gone
+    cdef size_t size = value_bytes(old), rest = size - position - gone
     cdef char* record
     size += more - gone
     if block_bytes(value + size - old) == record_bytes(old) and (old[0] & LONG or size <= SHORT_VALUE_MAX):
         bounded(old, record_bytes(old))
-        memmove(value + place + more, value + place + gone, rest)
+        memmove(value + position + more, value + position + gone, rest)
         _set_value_bytes(old, size)
         return bounded(old, value + size - old)
     record = changed_record(old, old[0] & (KIND | TYPE), NULL, size)
-    memcpy(value_of(record), value, place)
-    memcpy(value_of(record) + place + more, value + place + gone, rest)
+    memcpy(value_of(record), value, position)
+    memcpy(value_of(record) + position + more, value + position + gone, rest)
     give_block(old, record_bytes(old))
     return record
 
@@ -117,7 +117,7 @@ cdef char* timed_record(char* old, int64_t deadline_ms) noexcept nogil:
     """The record `old` with a new deadline, 0 for none; `old` must not be used again."""
     cdef char* record
     if old[0] & TIMED and deadline_ms:
-        memcpy(old + (LONG_HEAD_BYTES if old[0] & LONG else SHORT_HEAD_BYTES), &deadline_ms, DEADLINE_BYTES)
+        memcpy(old + (LONG_HEAD_BYTES if old[0] & LONG else SHORT_HEAD_BYTES), &deadline_ms, EXPIRY_BYTES)
         return old
     record = new_record(
         key_of(old), key_bytes(old), old[0] & (KIND | TYPE | NOTED), value_of(old), value_bytes(old), deadline_ms, NULL

@@ -645,7 +645,7 @@ cdef const char* open_regex(Regex* regex, const char* pattern, size_t size, bint
         if _is_too_big(regex):
             parser.error = NO_ROOM
         reserve(&regex.marks, regex.steps.size // sizeof(Step) * sizeof(uint32_t))
-        memset(regex.marks.start, 0, regex.marks.room)
+        memset(regex.marks.start, 0, regex.marks.capacity)
     return parser.error
 
 

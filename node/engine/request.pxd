@@ -12,12 +12,12 @@ from node.engine.table cimport Table
 
 
 cdef enum:
-    NOT_RETOLD = -1
+    NOT_REWRITTEN = -1
     BULK_FRAME_BYTES = 32  # at most, around a bulk string
     LARGE_BYTES = 1 << 20  # before it allocates more than this, a command asks whether there is memory
 
     # Results of looking up a key of a given type
-    REFUSED = -1  # a value of another type
+    FAILED = -1  # a value of another type
     MISSING = 0
     FOUND = 1
 
@@ -30,7 +30,7 @@ cdef struct Key:  # the result of `find`; valid until another key is stored or r
     Table* table  # of its slot; NULL if the slot never had a key
     uint64_t* entry
     char* record  # NULL: there is no such key
-    bint was_over  # the key had expired: it was deleted, or is hidden on a replica
+    bint was_expired  # the key had expired: it was deleted, or is hidden on a replica
 
 
 cdef struct Change:
@@ -49,11 +49,11 @@ cdef struct Part:  # the part of a value that a command changed: a hash field
 
 cdef class Request:
     # The arguments
-    cdef const char** words
+    cdef const char** argv
     cdef size_t* sizes
-    cdef int count
-    cdef int words_room
-    cdef int placed_word, placed_slot  # a key argument whose slot is already known; 0: none
+    cdef int argc
+    cdef int argv_capacity
+    cdef int placed_arg, placed_slot  # a key argument whose slot is already known; 0: none
     # The session
     cdef PyObject* session  # set while its requests are served
     cdef Keyspace db
@@ -61,25 +61,25 @@ cdef class Request:
     cdef int version  # of the protocol
     cdef Rights rights  # of a restricted user, else None
     cdef bint in_unit  # called from a transaction or a script
-    cdef bint obeys  # the primary has already run it, so limits are not checked
+    cdef bint from_primary  # the primary has already run it, so limits are not checked
     # The reply
     cdef char* out
     cdef size_t out_bytes
-    cdef size_t _out_room
+    cdef size_t _out_capacity
     cdef bint may_cut  # whether a reply that grows too large is cut short
     cdef bint is_cut  # it was: parts of it are missing
     # Changes to notify and propagate
     cdef Change* changes
     cdef int change_count
-    cdef int _changes_room
+    cdef int _changes_capacity
     cdef Part* parts
     cdef int part_count
-    cdef int _parts_room
+    cdef int _parts_capacity
     cdef bint is_followed  # whether anything consumes propagated commands: replicas, files or others
-    cdef Buffer retold  # encoded commands to propagate instead of the request
-    cdef int retold_count  # how many; NOT_RETOLD: the request itself is propagated
+    cdef Buffer rewritten  # encoded commands to propagate instead of the request
+    cdef int rewritten_count  # how many; NOT_RETOLD: the request itself is propagated
     cdef bint has_expired  # expired keys were found; node.keyspace.changes has them
-    cdef Buffer refusal  # the error message, starting with its code; empty: no error
+    cdef Buffer error  # the error message, starting with its code; empty: no error
     cdef bint waits  # the client must block on a key: there is nothing to take now
     cdef int64_t wait_until_ms  # 0: for ever
     cdef bint can_wait  # if not, a handler that `waits` changes nothing and is rerun where blocking works
@@ -93,12 +93,12 @@ cdef class Request:
     cdef object on_missed  # called with each missing key and the database's number; may be None
 
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil
-    cdef void make_room(self, int count) noexcept nogil
+    cdef void reserve_args(self, int count) noexcept nogil
 
-    cdef void approach_keys(self, int word, int step) noexcept nogil
-    cdef bint find(self, Key* key, int word) noexcept nogil
+    cdef void prefetch_keys(self, int arg, int step) noexcept nogil
+    cdef bint find(self, Key* key, int arg) noexcept nogil
     cdef bint find_hidden(self, Key* key) noexcept nogil
-    cdef bint read(self, Key* key, int word) noexcept nogil
+    cdef bint read(self, Key* key, int arg) noexcept nogil
     cdef void put(self, Key* key, int kind, const void* value, size_t size) noexcept nogil
     cdef void drop(self, Key* key) noexcept nogil
     cdef void remove(self, Key* key) noexcept nogil
@@ -109,26 +109,26 @@ cdef class Request:
     cdef Table* table_of(self, int slot) noexcept nogil
     cdef void _forget(self, Key* key) noexcept nogil
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil
-    cdef void note_part(self, int word) noexcept nogil
+    cdef void note_part(self, int arg) noexcept nogil
     cdef const char* type_before(self, const Key* key) noexcept nogil
     cdef void note_replaced(self, Key* key, const char* type_before) noexcept nogil
-    cdef void retell(self, int count) noexcept nogil
-    cdef void retell_word(self, const char* text, size_t size) noexcept nogil
-    cdef void retell_removal(self, const Key* key) noexcept nogil
+    cdef void rewrite(self, int count) noexcept nogil
+    cdef void rewrite_arg(self, const char* text, size_t size) noexcept nogil
+    cdef void rewrite_as_del(self, const Key* key) noexcept nogil
 
-    cdef void _retell_length(self, char kind, int64_t length) noexcept nogil
+    cdef void _rewrite_length(self, char kind, int64_t length) noexcept nogil
 
-    cdef bint is_word(self, int word, const char* name) noexcept nogil
-    cdef bint integer(self, int word, int64_t* value) noexcept nogil
-    cdef bint may_wait_s(self, int word) noexcept nogil
-    cdef bint may_wait_ms(self, int word) noexcept nogil
+    cdef bint arg_is(self, int arg, const char* name) noexcept nogil
+    cdef bint integer(self, int arg, int64_t* value) noexcept nogil
+    cdef bint may_wait_s(self, int arg) noexcept nogil
+    cdef bint may_wait_ms(self, int arg) noexcept nogil
     cdef void wait_with(self, int count) noexcept nogil
     cdef bint has_memory(self, size_t size) noexcept nogil
-    cdef int refuse(self, const char* why) noexcept nogil
-    cdef int refuse_word(self, const char* before, int word, const char* after) noexcept nogil
-    cdef int refuse_on(self, int word, const char* after) noexcept nogil
-    cdef int refuse_type(self) noexcept nogil
-    cdef int refuse_syntax(self) noexcept nogil
+    cdef int reply_error(self, const char* why) noexcept nogil
+    cdef int reply_error_with_arg(self, const char* before, int arg, const char* after) noexcept nogil
+    cdef int append_error(self, int arg, const char* after) noexcept nogil
+    cdef int reply_wrong_type(self) noexcept nogil
+    cdef int reply_syntax_error(self) noexcept nogil
 
     cdef void forget_reply(self) noexcept nogil
     cdef void drop_reply(self, size_t start) noexcept nogil
@@ -143,8 +143,8 @@ cdef class Request:
     cdef int reply_double(self, double value) noexcept nogil
     cdef int reply_null(self) noexcept nogil
     cdef int reply_null_array(self) noexcept nogil
-    cdef void put_head(self, size_t place, char kind, int64_t length) noexcept nogil
-    cdef void put_before(self, size_t place, size_t start) noexcept nogil
+    cdef void put_head(self, size_t position, char kind, int64_t length) noexcept nogil
+    cdef void put_before(self, size_t position, size_t start) noexcept nogil
 
 
 cdef inline int of_type(Request request, const Key* key, bint (*is_of_type)(const char* record) noexcept nogil) noexcept nogil:
@@ -153,8 +153,8 @@ cdef inline int of_type(Request request, const Key* key, bint (*is_of_type)(cons
         return MISSING
     if is_of_type(key.record):
         return FOUND
-    request.refuse_type()
-    return REFUSED
+    request.reply_wrong_type()
+    return FAILED
 
 
 # Runs a command. The reply or error and all changes end up in the request. The return value is ignored.

@@ -2,7 +2,7 @@
 """A request: its arguments, its reply, and the changes to propagate.
 
 A handler gets the arguments, looks up keys, changes their values, and writes the reply. It records each
-change (`changed`), and any commands that replicas must get instead of the request (`retell`). The caller
+change (`changed`), and any commands that replicas must get instead of the request (`rewrite`). The caller
 applies both. It may be a client's connection, a transaction, a script, a primary's stream, a file, or Python.
 
 A handler that refuses a request has changed nothing.
@@ -18,8 +18,8 @@ from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, strcmp, strlen
 
-from node.engine.keyspace.field_expiry cimport take_deadline
-from node.engine.keyspace.key_expiry cimport add_key_deadline, drop_key_deadline
+from node.engine.keyspace.field_expiry cimport take_expiry
+from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.buffer cimport append, clear, close, reserve as reserve_in
@@ -27,8 +27,8 @@ from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.memory cimport allocate, free, resized
 from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport KIND, NOTED, TIMED, VALUE, deadline_of, free_record, new_record, timed_record
-from node.engine.table cimport approach_entry, find as find_entry, hash_of, insert, put_back, record_at, store_at, take
+from node.engine.records cimport KIND, NOTED, TIMED, VALUE, expiry_of, free_record, new_record, timed_record
+from node.engine.table cimport prefetch_entry, find as find_entry, hash_of, insert, put_back, record_at, store_at, take
 from node.engine.values cimport part_due_ms, type_name
 
 from node.base.free_memory import can_allocate
@@ -41,7 +41,7 @@ cdef extern from "<string.h>" nogil:
 cdef enum:
     FIRST_OUT_BYTES = 16384
     REPLY_COPIES = 3  # on its way to the socket
-    FIRST_WORDS = 256
+    FIRST_ARGS = 256
     FIRST_CHANGES = 16
     FIRST_PARTS = 16
     HEAD_BYTES_MAX = 24
@@ -54,30 +54,30 @@ cdef class Request:
     """The current request. The same object is reused for one request after another."""
 
     def __cinit__(self):
-        self._out_room = FIRST_OUT_BYTES
-        self.out = <char*> allocate(self._out_room)
-        self.make_room(FIRST_WORDS)
-        self._changes_room = FIRST_CHANGES
+        self._out_capacity = FIRST_OUT_BYTES
+        self.out = <char*> allocate(self._out_capacity)
+        self.reserve_args(FIRST_ARGS)
+        self._changes_capacity = FIRST_CHANGES
         self.changes = <Change*> allocate(FIRST_CHANGES * sizeof(Change))
         self.random = <uint64_t> <size_t> <PyObject*> self
         self.version = 2
 
     def __dealloc__(self):
         free(self.out)
-        free(self.words)
+        free(self.argv)
         free(self.sizes)
         free(self.changes)
         free(self.parts)
-        close(&self.retold)
-        close(&self.refusal)
+        close(&self.rewritten)
+        close(&self.error)
 
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil:
         """Runs a handler on the arguments. Its reply follows the earlier ones."""
         cdef size_t start = self.out_bytes
         self.change_count = self.part_count = 0
-        self.retold_count = NOT_RETOLD
+        self.rewritten_count = NOT_REWRITTEN
         self.has_expired = self.waits = False
-        self.refusal.size = 0
+        self.error.size = 0
         self.may_cut = True
         handler(self)
         self.may_cut = False
@@ -86,14 +86,14 @@ cdef class Request:
             if self.change_count:
                 self.reply(_RAN, strlen(_RAN))
             else:
-                self.refuse(b"OOM the reply is too large for the available memory or the output buffer limit")
+                self.reply_error(b"OOM the reply is too large for the available memory or the output buffer limit")
 
-    cdef void make_room(self, int count) noexcept nogil:
+    cdef void reserve_args(self, int count) noexcept nogil:
         """Ensures capacity for `count` arguments."""
-        if count > self.words_room:
-            self.words = <const char**> resized(self.words, count * sizeof(char*))
+        if count > self.argv_capacity:
+            self.argv = <const char**> resized(self.argv, count * sizeof(char*))
             self.sizes = <size_t*> resized(self.sizes, count * sizeof(size_t))
-            self.words_room = count
+            self.argv_capacity = count
 
     # Keys
 
@@ -108,23 +108,23 @@ cdef class Request:
         cdef PyObject* partition = table_at(self.db.slots, slot)
         return NULL if partition == NULL else &(<Partition> partition).data
 
-    cdef void approach_keys(self, int word, int step) noexcept nogil:
-        """Prefetches for the lookup of every `step`th argument from `word` on. Done together, the memory
+    cdef void prefetch_keys(self, int arg, int step) noexcept nogil:
+        """Prefetches for the lookup of every `step`th argument from `arg` on. Done together, the memory
         accesses overlap; otherwise each lookup would stall several times.
         """
         cdef const Table* table
-        while word < self.count:
-            table = self.table_of(slot_of(self.words[word], self.sizes[word]))
+        while arg < self.argc:
+            table = self.table_of(slot_of(self.argv[arg], self.sizes[arg]))
             if table != NULL:
-                approach_entry(table, hash_of(self.words[word], self.sizes[word]))
-            word += step
+                prefetch_entry(table, hash_of(self.argv[arg], self.sizes[arg]))
+            arg += step
 
-    cdef bint find(self, Key* key, int word) noexcept nogil:
-        """Looks up the key in argument `word`; False if it is missing or expired."""
-        key.name, key.size = self.words[word], self.sizes[word]
-        key.slot = self.placed_slot if word == self.placed_word else slot_of(key.name, key.size)
+    cdef bint find(self, Key* key, int arg) noexcept nogil:
+        """Looks up the key in argument `arg`; False if it is missing or expired."""
+        key.name, key.size = self.argv[arg], self.sizes[arg]
+        key.slot = self.placed_slot if arg == self.placed_arg else slot_of(key.name, key.size)
         key.hashed = hash_of(key.name, key.size)
-        key.entry, key.record, key.was_over = NULL, NULL, False
+        key.entry, key.record, key.was_expired = NULL, NULL, False
         key.table = self.table_of(key.slot)
         if key.table == NULL:
             return False
@@ -132,14 +132,14 @@ cdef class Request:
         if key.entry == NULL:
             return False
         key.record = record_at(key.entry)
-        if key.record[0] & TIMED and deadline_of(key.record) <= self.now_ms and self.expires(key):
-            key.entry, key.record, key.was_over = NULL, NULL, True
+        if key.record[0] & TIMED and expiry_of(key.record) <= self.now_ms and self.expires(key):
+            key.entry, key.record, key.was_expired = NULL, NULL, True
             return False
         return True
 
     cdef bint find_hidden(self, Key* key) noexcept nogil:
         """After `find`: whether the key exists, counting expired keys that a replica only hides."""
-        if key.was_over:
+        if key.was_expired:
             key.entry = find_entry(key.table, key.name, key.size, key.hashed)
             key.record = NULL if key.entry == NULL else record_at(key.entry)
         return key.record != NULL
@@ -150,9 +150,9 @@ cdef class Request:
             self.has_expired = True
             return self.db.expire_found(PyBytes_FromStringAndSize(key.name, key.size), key.slot)
 
-    cdef bint read(self, Key* key, int word) noexcept nogil:
+    cdef bint read(self, Key* key, int arg) noexcept nogil:
         """Like `find`, for read commands: counts a hit or a miss."""
-        if self.find(key, word):
+        if self.find(key, arg):
             self.db.hits += 1
             return True
         self.db.misses += 1
@@ -200,11 +200,11 @@ cdef class Request:
     cdef void set_deadline(self, Key* key, int64_t deadline_ms) noexcept nogil:
         """Sets the deadline of an existing key; 0 removes the deadline."""
         if key.record[0] & TIMED:
-            drop_key_deadline(self.db.deadlines, key.slot)
+            drop_key_expiry(self.db.deadlines, key.slot)
         key.record = timed_record(key.record, deadline_ms)
         put_back(key.entry, key.record)
         if deadline_ms:
-            add_key_deadline(self.db.deadlines, key.slot, key.hashed, deadline_ms)
+            add_key_expiry(self.db.deadlines, key.slot, key.hashed, deadline_ms)
 
     cdef bint is_over(self, int64_t deadline_ms) noexcept nogil:
         """Whether setting this deadline should delete the key instead; never on a replica."""
@@ -216,29 +216,29 @@ cdef class Request:
     cdef void _forget(self, Key* key) noexcept nogil:
         """Removes the key from the indexes of key and field deadlines."""
         if key.record[0] & TIMED:
-            drop_key_deadline(self.db.deadlines, key.slot)
+            drop_key_expiry(self.db.deadlines, key.slot)
         if key.record[0] & KIND >= VALUE and part_due_ms(key.record):
-            take_deadline(self.db.field_deadlines, key.name, key.size, key.hashed)
+            take_expiry(self.db.field_deadlines, key.name, key.size, key.hashed)
 
     # Changes to notify and propagate
 
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil:
         """Records a change to a key."""
         cdef Change* change
-        if self.change_count == self._changes_room:
-            self._changes_room *= 2
-            self.changes = <Change*> resized(self.changes, self._changes_room * sizeof(Change))
+        if self.change_count == self._changes_capacity:
+            self._changes_capacity *= 2
+            self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))
         change = &self.changes[self.change_count]
         change.kind, change.event, change.db = kind, event, self.db.index
         change.key, change.size = key.name, key.size
         self.change_count += 1
 
-    cdef void note_part(self, int word) noexcept nogil:
-        """Records that the next change affects the part named in argument `word`. Only with `notes_parts`."""
-        if self.part_count == self._parts_room:
-            self._parts_room = max(FIRST_PARTS, self._parts_room * 2)
-            self.parts = <Part*> resized(self.parts, self._parts_room * sizeof(Part))
-        self.parts[self.part_count] = Part(self.words[word], self.sizes[word], self.change_count)
+    cdef void note_part(self, int arg) noexcept nogil:
+        """Records that the next change affects the part named in argument `arg`. Only with `notes_parts`."""
+        if self.part_count == self._parts_capacity:
+            self._parts_capacity = max(FIRST_PARTS, self._parts_capacity * 2)
+            self.parts = <Part*> resized(self.parts, self._parts_capacity * sizeof(Part))
+        self.parts[self.part_count] = Part(self.argv[arg], self.sizes[arg], self.change_count)
         self.part_count += 1
 
     cdef const char* type_before(self, const Key* key) noexcept nogil:
@@ -252,62 +252,62 @@ cdef class Request:
             if strcmp(type_before, type_name(key.record)):
                 self.changed(key, c"c", b"type_changed")
 
-    cdef void retell(self, int count) noexcept nogil:
+    cdef void rewrite(self, int count) noexcept nogil:
         """Starts a command of `count` arguments to propagate instead of the request; 0: propagate nothing."""
-        if self.retold_count == NOT_RETOLD:
-            clear(&self.retold)
-            self.retold_count = 0
+        if self.rewritten_count == NOT_REWRITTEN:
+            clear(&self.rewritten)
+            self.rewritten_count = 0
         if count and self.is_followed:
-            self.retold_count += 1
-            self._retell_length(c"*", count)
+            self.rewritten_count += 1
+            self._rewrite_length(c"*", count)
 
-    cdef void retell_word(self, const char* text, size_t size) noexcept nogil:
+    cdef void rewrite_arg(self, const char* text, size_t size) noexcept nogil:
         if self.is_followed:
-            self._retell_length(c"$", size)
-            append(&self.retold, text, size)
-            append(&self.retold, b"\r\n", 2)
+            self._rewrite_length(c"$", size)
+            append(&self.rewritten, text, size)
+            append(&self.rewritten, b"\r\n", 2)
 
-    cdef void retell_removal(self, const Key* key) noexcept nogil:
+    cdef void rewrite_as_del(self, const Key* key) noexcept nogil:
         """Propagates a DEL instead of the request."""
-        self.retell(2)
-        self.retell_word(b"DEL", 3)
-        self.retell_word(key.name, key.size)
+        self.rewrite(2)
+        self.rewrite_arg(b"DEL", 3)
+        self.rewrite_arg(key.name, key.size)
 
-    cdef void _retell_length(self, char kind, int64_t length) noexcept nogil:
+    cdef void _rewrite_length(self, char kind, int64_t length) noexcept nogil:
         cdef char[HEAD_BYTES_MAX] head
         cdef int size = 1 + write_integer(head + 1, length)
         head[0], head[size], head[size + 1] = kind, c"\r", c"\n"
-        append(&self.retold, head, size + 2)
+        append(&self.rewritten, head, size + 2)
 
     # Arguments
 
-    cdef bint is_word(self, int word, const char* name) noexcept nogil:
-        """Whether argument `word` equals `name`, ignoring case. `name` must be lower case."""
-        cdef const char* text = self.words[word]
-        cdef size_t at, size = self.sizes[word]
+    cdef bint arg_is(self, int arg, const char* name) noexcept nogil:
+        """Whether argument `arg` equals `name`, ignoring case. `name` must be lower case."""
+        cdef const char* text = self.argv[arg]
+        cdef size_t at, size = self.sizes[arg]
         for at in range(size):
             if name[at] == 0 or (text[at] | 0x20 if 65 <= text[at] <= 90 else text[at]) != name[at]:
                 return False
         return name[size] == 0
 
-    cdef bint integer(self, int word, int64_t* value) noexcept nogil:
-        """Parses argument `word` as a 64-bit integer; False if the request is refused."""
-        if parse_integer(self.words[word], self.sizes[word], value):
+    cdef bint integer(self, int arg, int64_t* value) noexcept nogil:
+        """Parses argument `arg` as a 64-bit integer; False if the request is refused."""
+        if parse_integer(self.argv[arg], self.sizes[arg], value):
             return True
-        self.refuse(b"ERR value is not an integer or out of range")
+        self.reply_error(b"ERR value is not an integer or out of range")
         return False
 
-    cdef bint may_wait_s(self, int word) noexcept nogil:
+    cdef bint may_wait_s(self, int arg) noexcept nogil:
         """Sets `wait_until_ms` from a timeout in seconds (0: none); False if the request is refused."""
         cdef double seconds
         cdef int64_t latest_ms = INT64_MAX - self.now_ms
-        cdef bint is_number = parse_double(self.words[word], self.sizes[word], &seconds)
-        if (is_number or parse_bound(self.words[word], self.sizes[word], &seconds)) and seconds * 1000 > latest_ms:
-            self.refuse(b"ERR timeout is out of range")
+        cdef bint is_number = parse_double(self.argv[arg], self.sizes[arg], &seconds)
+        if (is_number or parse_bound(self.argv[arg], self.sizes[arg], &seconds)) and seconds * 1000 > latest_ms:
+            self.reply_error(b"ERR timeout is out of range")
         elif not is_number:
-            self.refuse(b"ERR timeout is not a float or out of range")
+            self.reply_error(b"ERR timeout is not a float or out of range")
         elif ceil(seconds * 1000) < 0:
-            self.refuse(b"ERR timeout is negative")
+            self.reply_error(b"ERR timeout is negative")
         else:
             self.wait_until_ms = <int64_t> ceil(seconds * 1000)
             if self.wait_until_ms:
@@ -315,14 +315,14 @@ cdef class Request:
             return True
         return False
 
-    cdef bint may_wait_ms(self, int word) noexcept nogil:
+    cdef bint may_wait_ms(self, int arg) noexcept nogil:
         """Like `may_wait_s`, for a timeout in milliseconds."""
-        if not parse_integer(self.words[word], self.sizes[word], &self.wait_until_ms):
-            self.refuse(b"ERR timeout is not an integer or out of range")
+        if not parse_integer(self.argv[arg], self.sizes[arg], &self.wait_until_ms):
+            self.reply_error(b"ERR timeout is not an integer or out of range")
         elif self.wait_until_ms < 0:
-            self.refuse(b"ERR timeout is negative")
+            self.reply_error(b"ERR timeout is negative")
         elif self.wait_until_ms > INT64_MAX - self.now_ms:
-            self.refuse(b"ERR timeout is out of range")
+            self.reply_error(b"ERR timeout is out of range")
         else:
             if self.wait_until_ms:
                 self.wait_until_ms += self.now_ms
@@ -330,62 +330,62 @@ cdef class Request:
         return False
 
     cdef void wait_with(self, int count) noexcept nogil:
-        """Blocks the client and starts a command of `count` arguments (add them with `retell_word`). When a
+        """Blocks the client and starts a command of `count` arguments (add them with `rewrite_arg`). When a
         key changes, that command is tried instead of the request. Requires `can_wait`.
         """
         self.waits = self.is_followed = True
-        self.retell(count)
+        self.rewrite(count)
 
     cdef bint has_memory(self, size_t size) noexcept nogil:
         """Whether the command may allocate this much; False if the request is refused."""
-        if size <= LARGE_BYTES or self.obeys:
+        if size <= LARGE_BYTES or self.from_primary:
             return True
         with gil:
             if can_allocate(size):
                 return True
-        self.refuse(b"OOM not enough memory for this command")
+        self.reply_error(b"OOM not enough memory for this command")
         return False
 
-    cdef int refuse(self, const char* why) noexcept nogil:
+    cdef int reply_error(self, const char* why) noexcept nogil:
         """Makes the reply this error, unless an error is already set."""
-        if not self.refusal.size:
-            append(&self.refusal, why, strlen(why))
+        if not self.error.size:
+            append(&self.error, why, strlen(why))
         return 0
 
-    cdef int refuse_word(self, const char* before, int word, const char* after) noexcept nogil:
-        """Like `refuse`, with argument `word` in the message, as `refuse_on` writes it."""
-        if not self.refusal.size:
-            self.refuse(before)
-            self.refuse_on(word, after)
+    cdef int reply_error_with_arg(self, const char* before, int arg, const char* after) noexcept nogil:
+        """Like `reply_error`, with argument `arg` in the message, as `append_error` writes it."""
+        if not self.error.size:
+            self.reply_error(before)
+            self.append_error(arg, after)
         return 0
 
-    cdef int refuse_on(self, int word, const char* after) noexcept nogil:
-        """Appends argument `word` and then `after` to the error message. As in Redis, the argument ends at a
+    cdef int append_error(self, int arg, const char* after) noexcept nogil:
+        """Appends argument `arg` and then `after` to the error message. As in Redis, the argument ends at a
         zero byte. Its line breaks become spaces.
         """
-        cdef size_t at, size = strnlen(self.words[word], self.sizes[word])
-        cdef char* out = reserve_in(&self.refusal, size)
+        cdef size_t at, size = strnlen(self.argv[arg], self.sizes[arg])
+        cdef char* out = reserve_in(&self.error, size)
         for at in range(size):
-            out[at] = c" " if self.words[word][at] in (c"\r", c"\n") else self.words[word][at]
-        self.refusal.size += size
-        append(&self.refusal, after, strlen(after))
+            out[at] = c" " if self.argv[arg][at] in (c"\r", c"\n") else self.argv[arg][at]
+        self.error.size += size
+        append(&self.error, after, strlen(after))
         return 0
 
-    cdef int refuse_type(self) noexcept nogil:
-        return self.refuse(b"WRONGTYPE Operation against a key holding the wrong kind of value")
+    cdef int reply_wrong_type(self) noexcept nogil:
+        return self.reply_error(b"WRONGTYPE Operation against a key holding the wrong kind of value")
 
-    cdef int refuse_syntax(self) noexcept nogil:
-        return self.refuse(b"ERR syntax error")
+    cdef int reply_syntax_error(self) noexcept nogil:
+        return self.reply_error(b"ERR syntax error")
 
     # The reply
 
     cdef void forget_reply(self) noexcept nogil:
         """Discards the reply, and shrinks the buffer if it has grown very large."""
         self.out_bytes = 0
-        if self._out_room > LARGE_BYTES:
+        if self._out_capacity > LARGE_BYTES:
             free(self.out)
-            self._out_room = FIRST_OUT_BYTES
-            self.out = <char*> allocate(self._out_room)
+            self._out_capacity = FIRST_OUT_BYTES
+            self.out = <char*> allocate(self._out_capacity)
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
         """Discards the reply that begins at offset `start`."""
@@ -393,14 +393,14 @@ cdef class Request:
 
     cdef bint reserve(self, size_t size) noexcept nogil:
         """Ensures capacity for `size` more bytes of reply; False if the reply is cut."""
-        return self.out_bytes + size <= self._out_room or self._grow(self.out_bytes + size)
+        return self.out_bytes + size <= self._out_capacity or self._grow(self.out_bytes + size)
 
     cdef bint _grow(self, size_t size) noexcept nogil:
         if self.is_cut or (self.may_cut and size > LARGE_BYTES and not self._may_grow(size)):
             self.is_cut = True
             return False
-        self._out_room = size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES)
-        self.out = <char*> resized(self.out, self._out_room)
+        self._out_capacity = size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES)
+        self.out = <char*> resized(self.out, self._out_capacity)
         return True
 
     cdef bint _may_grow(self, size_t size) noexcept nogil:
@@ -469,16 +469,16 @@ cdef class Request:
     cdef int reply_null_array(self) noexcept nogil:
         return self.reply(b"*-1\r\n", 5) if self.version == 2 else self.reply_null()
 
-    cdef void put_head(self, size_t place, char kind, int64_t length) noexcept nogil:
-        """Inserts an array header at offset `place` of the reply, once the length is known."""
+    cdef void put_head(self, size_t position, char kind, int64_t length) noexcept nogil:
+        """Inserts an array header at offset `position` of the reply, once the length is known."""
         cdef size_t end = self.out_bytes
         self.reply_length(kind, length)
-        self.put_before(place, end)
+        self.put_before(position, end)
 
-    cdef void put_before(self, size_t place, size_t start) noexcept nogil:
-        """Moves the end of the reply, from offset `start`, to offset `place`. At most FEW_BYTES_MAX bytes."""
+    cdef void put_before(self, size_t position, size_t start) noexcept nogil:
+        """Moves the end of the reply, from offset `start`, to offset `position`. At most FEW_BYTES_MAX bytes."""
         cdef size_t size = self.out_bytes - start
         cdef char[FEW_BYTES_MAX] few
         memcpy(few, self.out + start, size)
-        memmove(self.out + place + size, self.out + place, start - place)
-        memcpy(self.out + place, few, size)
+        memmove(self.out + position + size, self.out + position, start - position)
+        memcpy(self.out + position, few, size)

@@ -5,7 +5,7 @@ cdef class Patterns:
     cdef int needed
 
     cdef bint _has(self, list selector, const char* key, size_t size)
-    cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* words, int count) except -1
+    cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* argv, int count) except -1
 
 
 cdef class Rights:

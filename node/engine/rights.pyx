@@ -22,8 +22,8 @@ cdef class Patterns:
         """`needed` is the access that the command needs to its keys, as bits of node.acl.uses."""
         self.selectors, self.needed = selectors, needed
 
-    cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* words, int count) except -1:
-        """Whether the keys at the argument indexes `words` are allowed in a database."""
+    cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* argv, int count) except -1:
+        """Whether the keys at the argument indexes `argv` are allowed in a database."""
         cdef int at
         for databases, patterns in self.selectors:
             if databases is not None and database not in <frozenset> databases:
@@ -31,7 +31,7 @@ cdef class Patterns:
             if patterns is None:
                 return True
             for at in range(count):
-                if not self._has(<list> patterns, keys[words[at]], sizes[words[at]]):
+                if not self._has(<list> patterns, keys[argv[at]], sizes[argv[at]]):
                     break
             else:
                 return True

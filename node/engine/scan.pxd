@@ -17,13 +17,13 @@ cdef struct Scan:  # the parsed arguments
 
 cdef struct Records:  # all zeros: empty; the caller frees it
     char** records
-    size_t size, room
+    size_t size, capacity
 
 
-cdef bint read_cursor(Request request, int word, Scan* scan) noexcept nogil
+cdef bint read_cursor(Request request, int arg, Scan* scan) noexcept nogil
 cdef bint read_number(const char* text, size_t size, uint64_t* number) noexcept nogil
-cdef bint read_options_of_keys(Request request, int word, Scan* scan) noexcept nogil
-cdef bint read_options_of_clusters(Request request, int word, Scan* scan) noexcept nogil
+cdef bint read_options_of_keys(Request request, int arg, Scan* scan) noexcept nogil
+cdef bint read_options_of_clusters(Request request, int arg, Scan* scan) noexcept nogil
 cdef bint is_wanted(Request request, const Scan* scan, const char* text, size_t size) noexcept nogil
 cdef void reply_cursor(Request request, uint64_t cursor) noexcept nogil
 cdef bint begin_scan(

@@ -13,14 +13,14 @@ from libc.stdint cimport int64_t, uint64_t
 from node.engine.glob cimport matches
 from node.engine.memory cimport resized
 from node.engine.numbers cimport parse_integer
-from node.engine.request cimport MISSING, REFUSED
+from node.engine.request cimport MISSING, FAILED
 from node.engine.table cimport TAG_SHIFT, Bucket, place_of, record_at
 from node.engine.values cimport is_type_name
 
 cdef enum:
     SLOTS = 16384
     STEPS_PER_KEY = 10  # steps that find nothing also cost time
-    FIRST_ROOM = 64
+    FIRST_CAPACITY = 64
 
     # Bits of a cursor
     TAG_BITS = 16  # the highest bits of the hash: where to resume within the bucket
@@ -64,76 +64,76 @@ cdef bint read_number(const char* text, size_t size, uint64_t* number) noexcept 
     return True
 
 
-cdef bint read_cursor(Request request, int word, Scan* scan) noexcept nogil:
+cdef bint read_cursor(Request request, int arg, Scan* scan) noexcept nogil:
     """Parses the cursor; False if the request is refused."""
-    if not read_number(request.words[word], request.sizes[word], &scan.cursor):
-        request.refuse(b"ERR invalid cursor")
+    if not read_number(request.argv[arg], request.sizes[arg], &scan.cursor):
+        request.reply_error(b"ERR invalid cursor")
         return False
     return True
 
 
-cdef bint read_options_of_keys(Request request, int word, Scan* scan) noexcept nogil:
-    """Parses COUNT, MATCH and TYPE from argument `word` on; False if the request is refused."""
-    return _read_options(request, word, scan, NULL, OF_KEYS)
+cdef bint read_options_of_keys(Request request, int arg, Scan* scan) noexcept nogil:
+    """Parses COUNT, MATCH and TYPE from argument `arg` on; False if the request is refused."""
+    return _read_options(request, arg, scan, NULL, OF_KEYS)
 
 
-cdef bint read_options_of_clusters(Request request, int word, Scan* scan) noexcept nogil:
+cdef bint read_options_of_clusters(Request request, int arg, Scan* scan) noexcept nogil:
     """Like `read_options_of_keys`, and also accepts SLOT."""
-    return _read_options(request, word, scan, NULL, OF_KEYS | OF_CLUSTERS)
+    return _read_options(request, arg, scan, NULL, OF_KEYS | OF_CLUSTERS)
 
 
-cdef bint _read_slot(Request request, int word, Scan* scan) noexcept nogil:
+cdef bint _read_slot(Request request, int arg, Scan* scan) noexcept nogil:
     cdef int64_t slot
     if scan.slot >= 0:
-        request.refuse(b"ERR SLOT option can only be specified once")
+        request.reply_error(b"ERR SLOT option can only be specified once")
         return False
-    if not parse_integer(request.words[word], request.sizes[word], &slot) or not 0 <= slot < SLOTS:
-        request.refuse(b"ERR Invalid or out of range slot")
+    if not parse_integer(request.argv[arg], request.sizes[arg], &slot) or not 0 <= slot < SLOTS:
+        request.reply_error(b"ERR Invalid or out of range slot")
         return False
     scan.slot = <int> slot
     return True
 
 
-cdef bint _read_options(Request request, int word, Scan* scan, const char* no_values, int options) noexcept nogil:
+cdef bint _read_options(Request request, int arg, Scan* scan, const char* no_values, int options) noexcept nogil:
     """`no_values` is the name of an option that takes no value, or NULL."""
     scan.count, scan.pattern, scan.type_name, scan.slot, scan.no_values = 10, 0, 0, -1, False
-    while word < request.count:
-        if no_values != NULL and request.is_word(word, no_values):
+    while arg < request.argc:
+        if no_values != NULL and request.arg_is(arg, no_values):
             scan.no_values = True
-            word += 1
+            arg += 1
             continue
-        if request.is_word(word, b"novalues"):
-            request.refuse(b"ERR NOVALUES option can only be used in HSCAN")
+        if request.arg_is(arg, b"novalues"):
+            request.reply_error(b"ERR NOVALUES option can only be used in HSCAN")
             return False
-        if word + 1 == request.count:
-            request.refuse_syntax()
+        if arg + 1 == request.argc:
+            request.reply_syntax_error()
             return False
-        if request.is_word(word, b"count"):
-            if not request.integer(word + 1, &scan.count):
+        if request.arg_is(arg, b"count"):
+            if not request.integer(arg + 1, &scan.count):
                 return False
             if scan.count < 1:
-                request.refuse_syntax()
+                request.reply_syntax_error()
                 return False
-        elif request.is_word(word, b"match"):
-            scan.pattern = 0 if request.sizes[word + 1] == 1 and request.words[word + 1][0] == c"*" else word + 1
-        elif options & OF_KEYS and request.is_word(word, b"type"):
-            scan.type_name = word + 1
-            if options & OF_CLUSTERS and not is_type_name(request.words[word + 1], request.sizes[word + 1]):
-                request.refuse_word(b"ERR unknown type name '", word + 1, b"'")
+        elif request.arg_is(arg, b"match"):
+            scan.pattern = 0 if request.sizes[arg + 1] == 1 and request.argv[arg + 1][0] == c"*" else arg + 1
+        elif options & OF_KEYS and request.arg_is(arg, b"type"):
+            scan.type_name = arg + 1
+            if options & OF_CLUSTERS and not is_type_name(request.argv[arg + 1], request.sizes[arg + 1]):
+                request.reply_error_with_arg(b"ERR unknown type name '", arg + 1, b"'")
                 return False
-        elif options & OF_CLUSTERS and request.is_word(word, b"slot"):
-            if not _read_slot(request, word + 1, scan):
+        elif options & OF_CLUSTERS and request.arg_is(arg, b"slot"):
+            if not _read_slot(request, arg + 1, scan):
                 return False
         else:
-            request.refuse_syntax()
+            request.reply_syntax_error()
             return False
-        word += 2
+        arg += 2
     return True
 
 
 cdef bint is_wanted(Request request, const Scan* scan, const char* text, size_t size) noexcept nogil:
     """Whether the pattern matches."""
-    return not scan.pattern or matches(request.words[scan.pattern], request.sizes[scan.pattern], text, size, False)
+    return not scan.pattern or matches(request.argv[scan.pattern], request.sizes[scan.pattern], text, size, False)
 
 
 cdef void reply_cursor(Request request, uint64_t cursor) noexcept nogil:
@@ -150,11 +150,11 @@ cdef bint begin_scan(
     lookup; `table` is the table of a big value, else NULL.
     """
     cdef uint64_t cursor = 0
-    found.records, found.size, found.room = NULL, 0, 0
+    found.records, found.size, found.capacity = NULL, 0, 0
     if there == MISSING:
         request.reply(b"*2\r\n$1\r\n0\r\n*0\r\n", 15)
         return False
-    if there == REFUSED or not _read_options(request, 3, scan, no_values, 0):
+    if there == FAILED or not _read_options(request, 3, scan, no_values, 0):
         return False
     if table != NULL:
         cursor = scan_table(table, scan.cursor, scan.count, found)
@@ -166,9 +166,9 @@ cdef bint begin_scan(
 
 
 cdef void _add(Records* found, char* record) noexcept nogil:
-    if found.size == found.room:
-        found.room = found.room * 2 + FIRST_ROOM
-        found.records = <char**> resized(found.records, found.room * sizeof(char*))
+    if found.size == found.capacity:
+        found.capacity = found.capacity * 2 + FIRST_CAPACITY
+        found.records = <char**> resized(found.records, found.capacity * sizeof(char*))
     found.records[found.size] = record
     found.size += 1
 
@@ -217,13 +217,13 @@ cdef void _add_range(const Bucket* bucket, uint64_t tag, uint64_t end, Records* 
     tag's home position to the first gap after the last tag's, wrapping around as colliding entries do.
     """
     cdef size_t at = place_of(tag << TAG_SHIFT, bucket.capacity), last = place_of((end - 1) << TAG_SHIFT, bucket.capacity)
-    cdef size_t place
+    cdef size_t position
     cdef const uint64_t* entry
     while True:
-        place = at if at < bucket.capacity else at - bucket.capacity
-        entry = &bucket.entries[place]
+        position = at if at < bucket.capacity else at - bucket.capacity
+        entry = &bucket.entries[position]
         if entry[0]:
-            if tag <= entry[0] >> TAG_SHIFT < end and (place < at) == (place < place_of(entry[0], bucket.capacity)):
+            if tag <= entry[0] >> TAG_SHIFT < end and (position < at) == (position < place_of(entry[0], bucket.capacity)):
                 _add(found, record_at(entry))
         elif at >= last:
             return

@@ -19,7 +19,7 @@ from libc.stdlib cimport qsort
 from libc.string cimport memchr, memcmp, memset
 
 from node.engine.buffer cimport Buffer, append, close, reserve
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport parse_double
 from node.engine.hashes.common cimport find_hash
@@ -72,7 +72,7 @@ cdef struct Element:
     const char* weight  # NULL: it has none
     size_t weight_size
     double score
-    size_t place  # its index before sorting
+    size_t position  # its index before sorting
 
 
 cdef struct Elements:
@@ -115,55 +115,55 @@ cdef bint _read_options(Request request, Options* options, bint may_store) noexc
     cdef int at = 2, left
     memset(options, 0, sizeof(Options))
     options.count = -1
-    options.get = <Pattern*> allocate(max(request.count // 2, 1) * sizeof(Pattern)) if request.count > 3 else NULL
-    while at < request.count:
-        left = request.count - at - 1
-        if request.is_word(at, b"asc") or request.is_word(at, b"desc"):
+    options.get = <Pattern*> allocate(max(request.argc // 2, 1) * sizeof(Pattern)) if request.argc > 3 else NULL
+    while at < request.argc:
+        left = request.argc - at - 1
+        if request.arg_is(at, b"asc") or request.arg_is(at, b"desc"):
             options.descending = request.sizes[at] == 4
-        elif request.is_word(at, b"alpha"):
+        elif request.arg_is(at, b"alpha"):
             options.alpha = True
-        elif request.is_word(at, b"limit") and left >= 2:
+        elif request.arg_is(at, b"limit") and left >= 2:
             if not request.integer(at + 1, &options.start) or not request.integer(at + 2, &options.count):
                 return False
             at += 2
-        elif request.is_word(at, b"store") and may_store and left:
+        elif request.arg_is(at, b"store") and may_store and left:
             at += 1
             options.target = at
-        elif request.is_word(at, b"by") and left:
+        elif request.arg_is(at, b"by") and left:
             at += 1
-            options.by, options.has_by = _pattern(request.words[at], request.sizes[at]), True
+            options.by, options.has_by = _pattern(request.argv[at], request.sizes[at]), True
             options.as_it_is = options.as_it_is or options.by.is_fixed
             if not options.by.is_fixed and not _may_reach(request, options, at):
                 return False
-        elif request.is_word(at, b"get") and left:
+        elif request.arg_is(at, b"get") and left:
             at += 1
-            options.get[options.get_count] = _pattern(request.words[at], request.sizes[at])
+            options.get[options.get_count] = _pattern(request.argv[at], request.sizes[at])
             options.get_count += 1
             if not _may_reach(request, options, at):
                 return False
         else:
-            request.refuse_syntax()
+            request.reply_syntax_error()
             return False
         at += 1
-    if options.reaching and request.rights is not None and not request.obeys and not _reads_every_key(request, options, may_store):
-        request.refuse(b"ERR BY option of SORT denied due to insufficient ACL permissions." if request.sizes[options.reaching] == 2
+    if options.reaching and request.rights is not None and not request.from_primary and not _reads_every_key(request, options, may_store):
+        request.reply_error(b"ERR BY option of SORT denied due to insufficient ACL permissions." if request.sizes[options.reaching] == 2
                        else b"ERR GET option of SORT denied due to insufficient ACL permissions.")
         return False
     return True
 
 
-cdef bint _may_reach(Request request, Options* options, int word) noexcept nogil:
-    """Whether the keys named by the pattern in argument `word` are local; if not, refuses the request."""
-    cdef const char* text = request.words[word]
-    cdef size_t size = request.sizes[word]
-    options.reaching = options.reaching or word - 1
+cdef bint _may_reach(Request request, Options* options, int arg) noexcept nogil:
+    """Whether the keys named by the pattern in argument `arg` are local; if not, refuses the request."""
+    cdef const char* text = request.argv[arg]
+    cdef size_t size = request.sizes[arg]
+    options.reaching = options.reaching or arg - 1
     if request.db.readable is None or (size == 1 and text[0] == c"#"):
         return True
-    if _is_of_one_slot(text, size) and slot_of(text, size) == slot_of(request.words[1], request.sizes[1]):
+    if _is_of_one_slot(text, size) and slot_of(text, size) == slot_of(request.argv[1], request.sizes[1]):
         return True
-    request.refuse(
+    request.reply_error(
         b"ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
-        if request.sizes[word - 1] == 2
+        if request.sizes[arg - 1] == 2
         else b"ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
     )
     return False
@@ -183,7 +183,7 @@ cdef bint _is_of_one_slot(const char* text, size_t size) noexcept nogil:
 
 
 cdef bint _reads_every_key(Request request, const Options* options, bint may_store) noexcept with gil:
-    target = PyBytes_FromStringAndSize(request.words[options.target], request.sizes[options.target]) if options.target else None
+    target = PyBytes_FromStringAndSize(request.argv[options.target], request.sizes[options.target]) if options.target else None
     return request.rights.reads_every_key(b"SORT" if may_store else b"SORT_RO", request.db.index, target)
 
 
@@ -202,9 +202,9 @@ cdef bint _look_up(
     append(name, pattern.text, pattern.prefix)
     append(name, element.text, element.size)
     append(name, pattern.suffix, pattern.suffix_size)
-    request.make_room(request.count + 2)  # the key and a field are passed as extra arguments
-    request.words[request.count], request.sizes[request.count] = name.start, name.size
-    if not request.read(&key, request.count):
+    request.reserve_args(request.argc + 2)  # the key and a field are passed as extra arguments
+    request.argv[request.argc], request.sizes[request.argc] = name.start, name.size
+    if not request.read(&key, request.argc):
         return False
     if pattern.field == NULL:
         return string_at(key.record, found)
@@ -217,10 +217,10 @@ cdef bint _field(Request request, Key* key, const Pattern* pattern, Text* found)
     cdef int there
     cdef int64_t hidden_ms
     if 0 < next_deadline(key.record) <= request.now_ms:
-        request.words[request.count + 1], request.sizes[request.count + 1] = pattern.field, pattern.field_size
-        request.count += 2
-        there = find_hash(request, key, request.count - 2)
-        request.count -= 2
+        request.argv[request.argc + 1], request.sizes[request.argc + 1] = pattern.field, pattern.field_size
+        request.argc += 2
+        there = find_hash(request, key, request.argc - 2)
+        request.argc -= 2
         if there != FOUND:
             return False
     if not find_field(key.record, pattern.field, pattern.field_size, &field):
@@ -239,7 +239,7 @@ cdef bint _field(Request request, Key* key, const Pattern* pattern, Text* found)
 
 cdef inline void _add(Elements* elements, const char* text, size_t size) noexcept nogil:
     cdef Element* element = &elements.all[elements.count]
-    element.text, element.size, element.place = text, size, elements.count
+    element.text, element.size, element.position = text, size, elements.count
     element.weight, element.weight_size = text, size
     elements.count += 1
 
@@ -294,7 +294,7 @@ cdef bint _weigh(Request request, const Options* options, Elements* elements) no
             append(&elements.weights, found.start, found.size)
     close(&name)
     if not are_numbers:
-        request.refuse(b"ERR One or more scores can't be converted into double")
+        request.reply_error(b"ERR One or more scores can't be converted into double")
         return False
     if options.alpha and options.has_by:
         reserve(&elements.weights, 1)  # the buffer does not move after this
@@ -338,14 +338,14 @@ cdef int _by_text(const void* one, const void* other) noexcept nogil:
     cdef const Element* first = <const Element*> one
     cdef const Element* second = <const Element*> other
     cdef int order = _compare_weights(first, second)
-    return order or (1 if first.place > second.place else -1)
+    return order or (1 if first.position > second.position else -1)
 
 
 cdef int _by_text_back(const void* one, const void* other) noexcept nogil:
     cdef const Element* first = <const Element*> one
     cdef const Element* second = <const Element*> other
     cdef int order = _compare_weights(second, first)
-    return order or (1 if first.place > second.place else -1)
+    return order or (1 if first.position > second.position else -1)
 
 
 cdef void _sort_text(Elements* elements, bint descending) noexcept nogil:
@@ -353,7 +353,7 @@ cdef void _sort_text(Elements* elements, bint descending) noexcept nogil:
     cdef size_t nth
     qsort(elements.all, elements.count, sizeof(Element), _by_text_back if descending else _by_text)
     for nth in range(elements.count):
-        elements.all[nth].place = nth
+        elements.all[nth].position = nth
 
 
 cdef void _reverse(Elements* elements) noexcept nogil:
@@ -448,13 +448,13 @@ cdef BigList* _made_list(Request request, const Options* options, const Element*
     return big
 
 
-cdef void _store(Request request, int word, BigList* big) noexcept nogil:
+cdef void _store(Request request, int arg, BigList* big) noexcept nogil:
     """Stores the list over any existing value; an empty list removes the key. Replies with the length."""
     cdef Buffer value
     cdef int kind
     cdef Key key
     cdef Py_ssize_t count = big.count
-    request.find(&key, word)
+    request.find(&key, arg)
     if not count:
         release(&big.head)
         if key.record != NULL:
@@ -477,10 +477,10 @@ cdef void _run(Request request, bint may_store) noexcept nogil:
     memset(&elements, 0, sizeof(Elements))
     if _read_options(request, &options, may_store) and request.read(&key, 1):
         if not is_list(key.record) and not is_set(key.record) and not is_zset(key.record):
-            request.refuse_type()
+            request.reply_wrong_type()
         else:
             _order(request, key.record, &options, request.in_unit or options.target, &elements, &start, &stop)
-    if not request.refusal.size:
+    if not request.error.size:
         if options.target:
             stored = _made_list(request, &options, elements.all + start, stop - start)
             if stored != NULL:
@@ -513,10 +513,10 @@ def _keys(argv):
     found = [(1, RO | ACCESS)]
     at = 2
     while at < len(argv):
-        word = argv[at].upper()
-        if word == b"STORE" and at + 1 < len(argv):
+        arg = argv[at].upper()
+        if arg == b"STORE" and at + 1 < len(argv):
             found[1:] = [(at + 1, OW | UPDATE)]
-        at += 1 + _VALUES_BEHIND.get(word, 0)
+        at += 1 + _VALUES_BEHIND.get(arg, 0)
     return found
 
 
@@ -533,10 +533,10 @@ OF_SORT = {
 }
 
 compiled(
-    whole(sort), b"SORT", "Returns the elements of a list, set or sorted set in order, or stores them.",
+    engine_handler(sort), b"SORT", "Returns the elements of a list, set or sorted set in order, or stores them.",
     since="1.0.0", flags=WRITE | DENYOOM, find_keys=_keys, keys=[*READ_KEYS, unknown_keys(OW | UPDATE, STORE_NOTES)], **OF_SORT,
 )
 compiled(
-    whole(sort_ro), b"SORT_RO", "Returns the elements of a list, set or sorted set in order.",
+    engine_handler(sort_ro), b"SORT_RO", "Returns the elements of a list, set or sorted set in order.",
     since="7.0.0", flags=READONLY, keys=READ_KEYS, **OF_SORT,
 )

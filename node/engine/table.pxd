@@ -15,7 +15,7 @@ cdef extern from *:
     #endif
     """
     Py_hash_t shoal_hash(const void* data, Py_ssize_t size) nogil
-    void prefetch "__builtin_prefetch"(const void* place) noexcept nogil
+    void prefetch "__builtin_prefetch"(const void* position) noexcept nogil
 
 
 cdef enum:
@@ -35,7 +35,7 @@ cdef struct Table:
     Bucket* only  # what `directory` points to while there is one bucket
     Py_ssize_t count
     int depth
-    uint32_t places_max  # no bucket has had more
+    uint32_t positions_max  # no bucket has had more
     size_t* tally  # a sum of `table_bytes` over several tables, which this one keeps up to date; NULL: none
 
 
@@ -69,7 +69,7 @@ cdef inline Bucket* bucket_of(const Table* table, uint64_t hashed) noexcept nogi
     return table.directory[hashed & ((<uint64_t> 1 << table.depth) - 1)]
 
 
-cdef inline void approach_entry(const Table* table, uint64_t hashed) noexcept nogil:
+cdef inline void prefetch_entry(const Table* table, uint64_t hashed) noexcept nogil:
     """Brings the record that is probably the key's into the processor's cache."""
     cdef Bucket* bucket = bucket_of(table, hashed)
     prefetch(record_at(&bucket.entries[place_of(hashed, bucket.capacity)]))
@@ -88,7 +88,7 @@ cdef bint store_at(
 ) noexcept nogil
 cdef char* take(Table* table, const char* key, size_t size, uint64_t hashed) noexcept nogil
 cdef void note_at(uint64_t* entry, uint32_t note) noexcept nogil
-cdef char* following(const Table* table, size_t* index, size_t* place) noexcept nogil
+cdef char* following(const Table* table, size_t* index, size_t* position) noexcept nogil
 cdef char* random_record(const Table* table, uint64_t* random) noexcept nogil
 cdef void absorb(Table* table, Table* other) noexcept nogil
 cdef size_t table_bytes(const Table* table) noexcept nogil

@@ -12,7 +12,7 @@ entry above the record's address, so a record is seldom looked at in vain, and g
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.memory cimport allocate, allocated_bytes, approach_block, free
+from node.engine.memory cimport allocate, allocated_bytes, prefetch_block, free
 from node.engine.random cimport below
 from node.engine.records cimport (
     NOTED, free_record, is_big, key_bytes, key_of, new_record, note_of, noted_record, record_bytes, write_note,
@@ -23,7 +23,7 @@ cdef enum:
     SPLIT_KEYS = 1024  # a bucket with more is split
     JOIN_KEYS = 512  # two that have no more together are joined
     EXPECTED_KEYS = 900  # of buckets that get so many on average next to none is split
-    FIRST_PLACES = 4
+    FIRST_POSITIONS = 4
     HEAD_BYTES = 16  # of a bucket
     DEPTH_MAX = 24  # keys whose hashes share more bits than this are left together
     AHEAD = 8  # places whose records a walk fetches from memory before it comes to them
@@ -102,10 +102,10 @@ cdef inline uint32_t _capacity_for(uint32_t count) noexcept nogil:
 cdef void open_table(Table* table) noexcept nogil:
     """Makes an empty one. It must stay where it is."""
     table.tally = NULL
-    table.only = _new_bucket(table, FIRST_PLACES, 0)
+    table.only = _new_bucket(table, FIRST_POSITIONS, 0)
     table.directory = &table.only
     table.depth = 0
-    table.places_max = FIRST_PLACES
+    table.positions_max = FIRST_POSITIONS
     table.count = 0
 
 
@@ -117,9 +117,9 @@ cdef void expect_keys(Table* table, size_t count) noexcept nogil:
     _free(table, table.only)
     if table.depth:
         table.directory = <Bucket**> _allocate(table, sizeof(Bucket*) << table.depth)
-    table.places_max = max(_capacity_for(count >> table.depth), <uint32_t> FIRST_PLACES)
+    table.positions_max = max(_capacity_for(count >> table.depth), <uint32_t> FIRST_POSITIONS)
     for index in range(<size_t> 1 << table.depth):
-        table.directory[index] = _new_bucket(table, table.places_max, table.depth)
+        table.directory[index] = _new_bucket(table, table.positions_max, table.depth)
 
 
 cdef void close_table(Table* table) noexcept nogil:
@@ -133,16 +133,16 @@ cdef bint close_some(Table* table, size_t* at) noexcept nogil:
     """The same bucket by bucket, from the last one on: `at`, which begins with 0, is how much of the directory is done. False when
     nothing is left.
     """
-    cdef size_t index = (<size_t> 1 << table.depth) - at[0] - 1, place
+    cdef size_t index = (<size_t> 1 << table.depth) - at[0] - 1, position
     cdef Bucket* bucket = table.directory[index]
     while index >> bucket.depth:  # the first entry that leads to a bucket is the last one that is looked at
         index -= 1
         bucket = table.directory[index]
-    for place in range(bucket.capacity):
-        if place + AHEAD < bucket.capacity:
-            approach_block(record_at(&bucket.entries[place + AHEAD]))
-        if bucket.entries[place]:
-            free_record(record_at(&bucket.entries[place]))
+    for position in range(bucket.capacity):
+        if position + AHEAD < bucket.capacity:
+            prefetch_block(record_at(&bucket.entries[position + AHEAD]))
+        if bucket.entries[position]:
+            free_record(record_at(&bucket.entries[position]))
     _free(table, bucket)
     at[0] = (<size_t> 1 << table.depth) - index
     if index:
@@ -243,26 +243,26 @@ cdef char* take(Table* table, const char* key, size_t size, uint64_t hashed) noe
     bucket = table.directory[index]
     _remove(bucket, entry - bucket.entries)
     table.count -= 1
-    if bucket.count * 4 < bucket.capacity and bucket.capacity > FIRST_PLACES:
+    if bucket.count * 4 < bucket.capacity and bucket.capacity > FIRST_POSITIONS:
         _resize(table, index, _capacity_for(bucket.count))
         _join(table, index)
     return record
 
 
-cdef char* following(const Table* table, size_t* index, size_t* place) noexcept nogil:
+cdef char* following(const Table* table, size_t* index, size_t* position) noexcept nogil:
     """The next record of a walk, which begins with two zeros, NULL at the end. The table must not change meanwhile."""
     cdef Bucket* bucket
     while index[0] < <size_t> 1 << table.depth:
         bucket = table.directory[index[0]]
         if index[0] >> bucket.depth == 0:
-            while place[0] < bucket.capacity:
-                if place[0] + AHEAD < bucket.capacity:
-                    prefetch(record_at(&bucket.entries[place[0] + AHEAD]))
-                place[0] += 1
-                if bucket.entries[place[0] - 1]:
-                    return record_at(&bucket.entries[place[0] - 1])
+            while position[0] < bucket.capacity:
+                if position[0] + AHEAD < bucket.capacity:
+                    prefetch(record_at(&bucket.entries[position[0] + AHEAD]))
+                position[0] += 1
+                if bucket.entries[position[0] - 1]:
+                    return record_at(&bucket.entries[position[0] - 1])
         index[0] += 1
-        place[0] = 0
+        position[0] = 0
     return NULL
 
 
@@ -281,13 +281,13 @@ cdef char* random_record(const Table* table, uint64_t* random) noexcept nogil:
     Drawn are an entry of the directory and a place, each place of the largest bucket with the same chance. It counts when a
     record is there and the entry is the first of those that lead to its bucket.
     """
-    cdef size_t index, place
+    cdef size_t index, position
     cdef Bucket* bucket
     while True:
-        index, place = below(random, <size_t> 1 << table.depth), below(random, table.places_max)
+        index, position = below(random, <size_t> 1 << table.depth), below(random, table.positions_max)
         bucket = table.directory[index]
-        if index >> bucket.depth == 0 and place < bucket.capacity and bucket.entries[place]:
-            return record_at(&bucket.entries[place])
+        if index >> bucket.depth == 0 and position < bucket.capacity and bucket.entries[position]:
+            return record_at(&bucket.entries[position])
 
 
 cdef void absorb(Table* table, Table* other) noexcept nogil:
@@ -322,12 +322,12 @@ cdef size_t table_bytes(const Table* table) noexcept nogil:
 
 cdef size_t records_bytes(const Table* table, size_t samples) noexcept nogil:
     """Memory of the records, of which so many (0: all) are measured, and stand for the others."""
-    cdef size_t total = 0, seen = 0, bucket = 0, place = 0
-    cdef const char* record = following(table, &bucket, &place)
+    cdef size_t total = 0, seen = 0, bucket = 0, position = 0
+    cdef const char* record = following(table, &bucket, &position)
     while record != NULL and (seen < samples or not samples):
         total += record_bytes(record)
         seen += 1
-        record = following(table, &bucket, &place)
+        record = following(table, &bucket, &position)
     return <size_t> (<double> total / seen * table.count) if seen else 0
 
 
@@ -342,7 +342,7 @@ cdef void _resize(Table* table, size_t index, uint32_t capacity) noexcept nogil:
 cdef void _point(Table* table, size_t index, uint32_t depth, Bucket* bucket) noexcept nogil:
     """All entries of the directory that share the `depth` low bits of `index` lead to the bucket."""
     cdef size_t entry = index & ((<size_t> 1 << depth) - 1), step = <size_t> 1 << depth
-    table.places_max = max(table.places_max, bucket.capacity)
+    table.positions_max = max(table.positions_max, bucket.capacity)
     while entry < <size_t> 1 << table.depth:
         table.directory[entry] = bucket
         entry += step

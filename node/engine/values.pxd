@@ -49,7 +49,7 @@ cdef struct Saving:  # state for serialising values; initially zeros, apart from
     # For a big value that is written over several calls
     bint in_steps  # whether that is allowed
     bint goes_on  # there is more to write
-    size_t bucket, place  # where to resume
+    size_t bucket, position  # where to resume
     void* walk  # where to resume, for a type that needs more state
 
 

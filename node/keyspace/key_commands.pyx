@@ -14,7 +14,7 @@ from node.engine.hashes cimport value as hashes
 from node.engine.lists cimport value as lists
 from node.engine.lists.runs cimport Item
 from node.engine.numbers cimport write_integer
-from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of
+from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.sets cimport value as sets
 from node.engine.strings.value cimport Text, string_at
 from node.engine.keyspace.partition cimport Table
@@ -31,7 +31,7 @@ ITEMS_PER_COMMAND = ELEMENTS_MAX
 cdef Buffer _out
 
 
-cdef void _put_word(const char* text, size_t size) noexcept nogil:
+cdef void _put_arg(const char* text, size_t size) noexcept nogil:
     cdef char* at = reserve(&_out, size + DIGITS_MAX + FRAME_BYTES)
     cdef int digits
     at[0] = c"$"
@@ -46,7 +46,7 @@ cdef void _put_word(const char* text, size_t size) noexcept nogil:
 
 cdef void _put_number(int64_t number) noexcept nogil:
     cdef char[DIGITS_MAX] digits
-    _put_word(digits, write_integer(digits, number))
+    _put_arg(digits, write_integer(digits, number))
 
 
 cdef void _begin(const char* name, const char* record, size_t arguments) noexcept nogil:
@@ -55,8 +55,8 @@ cdef void _begin(const char* name, const char* record, size_t arguments) noexcep
     append(&_out, b"*", 1)
     append(&_out, digits, write_integer(digits, 2 + arguments))
     append(&_out, b"\r\n", 2)
-    _put_word(name, strlen(name))
-    _put_word(key_of(record), key_bytes(record))
+    _put_arg(name, strlen(name))
+    _put_arg(key_of(record), key_bytes(record))
 
 
 cdef class KeyCommands:
@@ -66,7 +66,7 @@ cdef class KeyCommands:
     """
 
     cdef Table _table
-    cdef size_t _index, _place  # position of the next key
+    cdef size_t _index, _position  # position of the next key
     cdef const char* _record  # the current key
     cdef size_t _left  # its elements still to write
     cdef hashes.Cursor _fields
@@ -88,7 +88,7 @@ cdef class KeyCommands:
         clear(&_out)
         while _out.size < bytes_max:
             if not self._left:
-                self._record = following(&self._table.data, &self._index, &self._place)
+                self._record = following(&self._table.data, &self._index, &self._position)
                 if self._record == NULL:
                     self.goes_on = False
                     break
@@ -101,7 +101,7 @@ cdef class KeyCommands:
                 count += 1
                 if self._record[0] & TIMED:
                     _begin(b"PEXPIREAT", self._record, 1)
-                    _put_number(deadline_of(self._record))
+                    _put_number(expiry_of(self._record))
         return PyBytes_FromStringAndSize(_out.start, _out.size), count, other
 
     cdef bint _open(self) noexcept:
@@ -110,7 +110,7 @@ cdef class KeyCommands:
         cdef Text text
         if string_at(record, &text):
             _begin(b"SET", record, 1)
-            _put_word(text.start, text.size)
+            _put_arg(text.start, text.size)
             return True
         if hashes.is_hash(record) and not hashes.next_deadline(record):
             self._left = hashes.hash_length(record)
@@ -139,13 +139,13 @@ cdef class KeyCommands:
             _begin(b"HMSET", self._record, 2 * count)
             for _ in range(count):
                 hashes.next_field(&self._fields, &field)
-                _put_word(field.name, field.name_size)
-                _put_word(field.text, field.size)
+                _put_arg(field.name, field.name_size)
+                _put_arg(field.text, field.size)
         elif lists.is_list(self._record):
             _begin(b"RPUSH", self._record, count)
             for _ in range(count):
                 lists.next_item(&self._items, &item)
-                _put_word(item.text, item.size)
+                _put_arg(item.text, item.size)
         elif sets.is_set(self._record):
             _begin(b"SADD", self._record, count)
             for _ in range(count):
@@ -153,10 +153,10 @@ cdef class KeyCommands:
                 if member.text == NULL:
                     _put_number(member.number)
                 else:
-                    _put_word(member.text, member.size)
+                    _put_arg(member.text, member.size)
         else:
             _begin(b"ZADD", self._record, 2 * count)
             for _ in range(count):
                 zsets.next_member(&self._scored, &scored)
-                _put_word(score, write_double(score, scored.score))
-                _put_word(scored.text, scored.size)
+                _put_arg(score, write_double(score, scored.score))
+                _put_arg(scored.text, scored.size)

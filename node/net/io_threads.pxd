@@ -26,7 +26,7 @@ cdef struct Note:
 
 cdef struct Batch:
     Batch* next
-    size_t used, room
+    size_t used, capacity
     char* notes  # each note is followed by its bytes
 
 
@@ -85,7 +85,7 @@ cdef class IoThreads:
     cdef int _threshold  # in the units of the plane's load
     cdef int _turn
     cdef Batch* _batch  # the batches being served, oldest first
-    cdef size_t _place
+    cdef size_t _position
     cdef Batch* _spare
     cdef Batch* _pinned
 

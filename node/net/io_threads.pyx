@@ -32,7 +32,7 @@ from node.net.epoll cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLET, EPOLLHUP, EPOLLIN, EPOLLRDHUP, epoll_create1, epoll_ctl,
     epoll_event, epoll_wait,
 )
-from node.tls.openssl cimport ROOM_BYTES_MIN, receive, send_all
+from node.tls.openssl cimport CAPACITY_BYTES_MIN, receive, send_all
 
 
 cdef extern from *:
@@ -43,14 +43,14 @@ cdef extern from *:
     #define replace(place, expected, value) \\
         __atomic_compare_exchange_n(place, expected, value, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
     """
-    int look_at(int* place) noexcept nogil
-    uint32_t done_of "look_at"(uint32_t* place) noexcept nogil
-    Batch* top_of "look_at"(Batch** place) noexcept nogil
-    void set_to(int* place, int value) noexcept nogil
-    void set_done "set_to"(uint32_t* place, uint32_t value) noexcept nogil
-    int swap(int* place, int value) noexcept nogil
-    Batch* take_all "swap"(Batch** place, Batch* value) noexcept nogil
-    bint replace(Batch** place, Batch** expected, Batch* value) noexcept nogil
+    int look_at(int* position) noexcept nogil
+    uint32_t done_of "look_at"(uint32_t* position) noexcept nogil
+    Batch* top_of "look_at"(Batch** position) noexcept nogil
+    void set_to(int* position, int value) noexcept nogil
+    void set_done "set_to"(uint32_t* position, uint32_t value) noexcept nogil
+    int swap(int* position, int value) noexcept nogil
+    Batch* take_all "swap"(Batch** position, Batch* value) noexcept nogil
+    bint replace(Batch** position, Batch** expected, Batch* value) noexcept nogil
 
 cdef extern from "<sys/socket.h>" nogil:
     ssize_t recv(int fd, void* buffer, size_t size, int flags)
@@ -92,7 +92,7 @@ cdef enum:
     LINES = 65536  # sockets with a higher descriptor stay with the reactor
     BATCH_BYTES = 262144
     RECEIVE_BYTES = 65536
-    RECEIVE_BYTES_MIN = ROOM_BYTES_MIN  # with less free space, the batch is handed in first
+    RECEIVE_BYTES_MIN = CAPACITY_BYTES_MIN  # with less free space, the batch is handed in first
     EVENTS_MAX = 512
     SPARE_MAX = 4
     READY_MAX = 32768
@@ -113,14 +113,14 @@ cdef void* _map(size_t size) noexcept nogil:
 cdef Batch* _new_batch(Batch** spare, size_t size) noexcept nogil:
     """An empty batch with capacity for a note of this size; NULL when out of memory."""
     cdef Batch* batch = spare[0]
-    cdef size_t room = BATCH_BYTES if size <= BATCH_BYTES else size
+    cdef size_t capacity = BATCH_BYTES if size <= BATCH_BYTES else size
     if batch != NULL and size <= BATCH_BYTES:
         spare[0] = batch.next
     else:
-        batch = <Batch*> _map(sizeof(Batch) + room)
+        batch = <Batch*> _map(sizeof(Batch) + capacity)
         if batch == NULL:
             return NULL
-        batch.room = room
+        batch.capacity = capacity
         batch.notes = <char*> (batch + 1)
     batch.next = NULL
     batch.used = 0
@@ -134,8 +134,8 @@ cdef void _keep(Batch** spare, Batch* batch) noexcept nogil:
     while other != NULL:
         count += 1
         other = other.next
-    if count >= SPARE_MAX or batch.room != BATCH_BYTES:
-        munmap(batch, sizeof(Batch) + batch.room)
+    if count >= SPARE_MAX or batch.capacity != BATCH_BYTES:
+        munmap(batch, sizeof(Batch) + batch.capacity)
         return
     batch.next = spare[0]
     spare[0] = batch
@@ -145,7 +145,7 @@ cdef void _free_all(Batch* batch) noexcept nogil:
     cdef Batch* following
     while batch != NULL:
         following = batch.next
-        munmap(batch, sizeof(Batch) + batch.room)
+        munmap(batch, sizeof(Batch) + batch.capacity)
         batch = following
 
 
@@ -223,13 +223,13 @@ cdef void* _run(void* given) noexcept nogil:
 
 
 cdef void _carry_out(Thread* thread, Batch* orders) noexcept nogil:
-    cdef size_t place = 0
+    cdef size_t position = 0
     cdef Note* note
     cdef Socket* socket
     cdef epoll_event event
-    while place < orders.used:
-        note = <Note*> (orders.notes + place)
-        place += _note_bytes(note.size)
+    while position < orders.used:
+        note = <Note*> (orders.notes + position)
+        position += _note_bytes(note.size)
         socket = &thread.sockets[note.fd]
         if note.kind & JOIN:
             socket.generation = note.generation
@@ -252,24 +252,24 @@ cdef void _carry_out(Thread* thread, Batch* orders) noexcept nogil:
 cdef void _receive(Thread* thread, int fd, Socket* socket) noexcept nogil:
     """Receives once and queues the result for the main thread. Nothing more is received until NEXT."""
     cdef Batch* batch = thread.received
-    cdef size_t room
+    cdef size_t capacity
     cdef ssize_t got
     cdef bint is_drained
-    if batch != NULL and batch.room - batch.used < sizeof(Note) + RECEIVE_BYTES_MIN:
+    if batch != NULL and batch.capacity - batch.used < sizeof(Note) + RECEIVE_BYTES_MIN:
         _hand_in(thread)
         batch = NULL
     if batch == NULL:
         batch = thread.received = _new_batch(&thread.spare, BATCH_BYTES)
         if batch == NULL:
             return  # tried again at the next event
-    room = min(batch.room - batch.used - sizeof(Note), <size_t> RECEIVE_BYTES)
+    capacity = min(batch.capacity - batch.used - sizeof(Note), <size_t> RECEIVE_BYTES)
     if socket.ssl != NULL:
-        got = receive(socket.ssl, fd, batch.notes + batch.used + sizeof(Note), room, &is_drained)
+        got = receive(socket.ssl, fd, batch.notes + batch.used + sizeof(Note), capacity, &is_drained)
     else:
-        got = recv(fd, batch.notes + batch.used + sizeof(Note), room, MSG_DONTWAIT)
+        got = recv(fd, batch.notes + batch.used + sizeof(Note), capacity, MSG_DONTWAIT)
         if got < 0 and errno == EINTR:
-            got = recv(fd, batch.notes + batch.used + sizeof(Note), room, MSG_DONTWAIT)
-        is_drained = got < <ssize_t> room
+            got = recv(fd, batch.notes + batch.used + sizeof(Note), capacity, MSG_DONTWAIT)
+        is_drained = got < <ssize_t> capacity
     if got < 0 and (errno == EAGAIN or errno == EINTR):
         socket.is_ready = socket.is_ending
         return
@@ -309,7 +309,7 @@ cdef void _tell(Thread* thread, int fd, Socket* socket, int kind) noexcept nogil
     """Reports a socket that the main thread must handle from now on."""
     socket.is_stuck = True
     socket.may_receive = False
-    if thread.received != NULL and thread.received.room - thread.received.used < sizeof(Note):
+    if thread.received != NULL and thread.received.capacity - thread.received.used < sizeof(Note):
         _hand_in(thread)
     if thread.received == NULL:
         thread.received = _new_batch(&thread.spare, BATCH_BYTES)
@@ -436,20 +436,20 @@ cdef class IoThreads:
             batch = self._batch
             if batch == NULL:
                 batch = self._batch = _oldest_first(take_all(&self._office.handed_in, NULL))
-                self._place = 0
+                self._position = 0
                 if batch == NULL:
                     return NULL
-            if self._place == batch.used:
+            if self._position == batch.used:
                 self._batch = batch.next
-                self._place = 0
+                self._position = 0
                 if is_within:
                     batch.next = self._pinned
                     self._pinned = batch
                 else:
                     _keep(&self._spare, batch)
                 continue
-            note = <Note*> (batch.notes + self._place)
-            self._place += _note_bytes(note.size)
+            note = <Note*> (batch.notes + self._position)
+            self._position += _note_bytes(note.size)
             line = &self._lines[note.fd]
             if line.is_threaded and line.generation == note.generation:
                 line.is_handed_in = True
@@ -503,7 +503,7 @@ cdef class IoThreads:
         cdef Line* line = &self._lines[fd]
         cdef Thread* thread = &self._threads[line.thread]
         cdef Note* note
-        if thread.filling != NULL and thread.filling.room - thread.filling.used < _note_bytes(size):
+        if thread.filling != NULL and thread.filling.capacity - thread.filling.used < _note_bytes(size):
             _give(thread)
         if thread.filling == NULL:
             thread.filling = _new_batch(&self._spare, _note_bytes(size))

@@ -51,18 +51,18 @@ cdef class Of(Source):
 
     cdef object _owner
     cdef list _names  # the attribute path from the owner to the value
-    cdef Py_ssize_t _place  # offset of the first attribute; 0: it needs a Python lookup
+    cdef Py_ssize_t _position  # offset of the first attribute; 0: it needs a Python lookup
     cdef object _per
 
     def __init__(self, owner, str name not None, int per=1):
         self._owner, self._names = owner, name.split(".")
         first = self._names[0]
-        self._place = place_of(type(owner), first) if is_placed(type(owner), first) else 0
+        self._position = place_of(type(owner), first) if is_placed(type(owner), first) else 0
         self._per = per if per != 1 else None
         self.value()
 
     cdef object value(self):
-        cdef PyObject* placed = read(self._owner, self._place) if self._place else NULL
+        cdef PyObject* placed = read(self._owner, self._position) if self._position else NULL
         cdef object value = <object> placed if placed != NULL else PyObject_GetAttr(self._owner, self._names[0])
         cdef Py_ssize_t at
         for at in range(1, PyList_GET_SIZE(self._names)):

@@ -76,14 +76,14 @@ cdef class KeyCosts:
         self._sample_ratio, self._selected, self._chance = sample_ratio, selected, seed
 
     cdef int add(
-        self, const char** words, const size_t* sizes, const int* key_words, int count, int64_t elapsed_ns, int64_t size
+        self, const char** argv, const size_t* sizes, const int* key_args, int count, int64_t elapsed_ns, int64_t size
     ) except -1:
-        """Records a call; `key_words` has the indexes of its keys."""
-        cdef int at, word
-        if count and self._is_sampled(words[key_words[0]], sizes[key_words[0]], elapsed_ns, size):
+        """Records a call; `key_args` has the indexes of its keys."""
+        cdef int at, arg
+        if count and self._is_sampled(argv[key_args[0]], sizes[key_args[0]], elapsed_ns, size):
             for at in range(count):
-                word = key_words[at]
-                self._add_key(PyBytes_FromStringAndSize(words[word], sizes[word]), elapsed_ns // count, size // count)
+                arg = key_args[at]
+                self._add_key(PyBytes_FromStringAndSize(argv[arg], sizes[arg]), elapsed_ns // count, size // count)
         return 0
 
     def note(self, keys, int64_t elapsed_ns, int64_t size):

@@ -33,12 +33,12 @@ cdef size_t _value_bytes(const char* record) noexcept nogil:
 
 cdef size_t _bytes(const Records* table, size_t samples) noexcept nogil:
     """Memory of a slot's keys in one database, estimated from `samples` of them."""
-    cdef size_t total = 0, seen = 0, bucket = 0, place = 0
+    cdef size_t total = 0, seen = 0, bucket = 0, position = 0
     cdef const char* record = NULL
     if not table.count:
         return 0
     while seen < samples:
-        record = following(table, &bucket, &place)
+        record = following(table, &bucket, &position)
         if record == NULL:
             break
         total += record_bytes(record) + _value_bytes(record)
@@ -116,7 +116,7 @@ cdef class Report:
         cdef Py_ssize_t field
         cdef bytes head
         assert count <= self._size
-        out.start, out.size, out.room = NULL, 0, 0
+        out.start, out.size, out.capacity = NULL, 0, 0
         try:
             for _ in range(count):
                 rank = self._pop()

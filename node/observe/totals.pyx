@@ -16,13 +16,13 @@ cdef enum:
 
 cdef Sample _sample_of_hashes(Deadlines deadlines, int64_t now_ms) noexcept:
     """Of the first deadlines of their fields, without the mean."""
-    cdef size_t index = 0, place = 0
+    cdef size_t index = 0, position = 0
     cdef Sample found = Sample(0, 0, 0)
-    cdef char* record = following(&deadlines.at.data, &index, &place) if deadlines.at.data.count else NULL
+    cdef char* record = following(&deadlines.at.data, &index, &position) if deadlines.at.data.count else NULL
     while record != NULL and found.looked_at < SAMPLES:
         found.looked_at += 1
         found.over += integer_of(record) <= now_ms
-        record = following(&deadlines.at.data, &index, &place)
+        record = following(&deadlines.at.data, &index, &position)
     return found
 
 

@@ -15,7 +15,7 @@ from node.engine.buffer cimport Buffer, append, clear, reserve
 from node.engine.files.value cimport STRING_CODE, close_saving, save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.records cimport (
-    KIND, PACKED, TIMED, big_value, deadline_of, is_big, key_bytes, key_of, note_of, record_bytes,
+    KIND, PACKED, TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes,
 )
 from node.engine.strings.big cimport big_string, is_big_string
 from node.engine.table cimport Table as Records
@@ -58,10 +58,10 @@ cdef void _put_more(Saving* to, const char* record) noexcept nogil:
     if not _is_long_string(record):
         save_value(record, to)
         return
-    size = min(big_string(record).size - to.place, <size_t> STEP_BYTES)
-    append(&to.out, big_string(record).start + to.place, size)
-    to.place += size
-    to.goes_on = to.place < big_string(record).size
+    size = min(big_string(record).size - to.position, <size_t> STEP_BYTES)
+    append(&to.out, big_string(record).start + to.position, size)
+    to.position += size
+    to.goes_on = to.position < big_string(record).size
 
 
 cdef int _put_key(Saving* to, const char* record, usage) except -1:
@@ -70,7 +70,7 @@ cdef int _put_key(Saving* to, const char* record, usage) except -1:
     cdef int code = STRING_CODE
     if record[0] & TIMED:
         _put_byte(&to.out, OP_EXPIRE_MS)
-        write_time(&to.out, deadline_of(record))
+        write_time(&to.out, expiry_of(record))
     if usage is not None:
         _put_usage(&to.out, record, usage)
     code_at = to.out.size
@@ -78,7 +78,7 @@ cdef int _put_key(Saving* to, const char* record, usage) except -1:
     write_string(&to.out, key_of(record), key_bytes(record), to.compresses)
     if _is_long_string(record):
         write_length(&to.out, big_string(record).size)
-        to.place, to.goes_on = 0, True
+        to.position, to.goes_on = 0, True
     else:
         code = save_value(record, to)
     to.out.start[code_at] = <char> code
@@ -106,7 +106,7 @@ cdef const Records* _records_of(Slots slots, int slot) noexcept nogil:
     return &(<Table> table_at(slots, slot)).data
 
 
-cdef void _approach(Slots slots, int slot) noexcept nogil:
+cdef void _prefetch(Slots slots, int slot) noexcept nogil:
     """Prefetches the next slots' tables, buckets and records, one stage per call: most slots are small."""
     cdef const Bucket* bucket
     cdef size_t at
@@ -133,7 +133,7 @@ cdef class TableWriter:
     cdef Slots _slots
     cdef object _usage
     cdef int _slot
-    cdef size_t _index, _place  # position of the next key in that slot
+    cdef size_t _index, _position  # position of the next key in that slot
     cdef const char* _record  # the record with a partly written value, while `_saving.goes_on`
     cdef Saving _saving
     cdef readonly bint goes_on
@@ -171,11 +171,11 @@ cdef class TableWriter:
         table = _records_of(self._slots, self._slot)
         bucket = table.directory[self._index]
         if self._index >> bucket.depth == 0:
-            while self._place < bucket.capacity:
-                if self._place % AHEAD == 0:
-                    _fetch(&bucket.entries[self._place], min(<size_t> AHEAD, bucket.capacity - self._place))
-                record = record_at(&bucket.entries[self._place])
-                self._place += 1
+            while self._position < bucket.capacity:
+                if self._position % AHEAD == 0:
+                    _fetch(&bucket.entries[self._position], min(<size_t> AHEAD, bucket.capacity - self._position))
+                record = record_at(&bucket.entries[self._position])
+                self._position += 1
                 if record == NULL:
                     continue
                 _put_key(to, record, self._usage)
@@ -185,9 +185,9 @@ cdef class TableWriter:
                 if to.out.size >= bytes_max:
                     self._record = record
                     return 0
-        self._place = 0
+        self._position = 0
         self._index += 1
         if self._index >> table.depth:
             self._slot, self._index = self._slot + 1, 0
-            _approach(self._slots, self._slot)
+            _prefetch(self._slots, self._slot)
         return 0

@@ -8,12 +8,12 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport int64_t
 
 from node.compiled.reading cimport header
-from node.engine.command cimport Whole, retold_in, run_words
+from node.engine.command cimport Whole, rewritten_in, run_args
 from node.engine.crc16 cimport slot_of
-from node.engine.request cimport NOT_RETOLD, Request
+from node.engine.request cimport NOT_REWRITTEN, Request
 
 
-cdef list _words(const char* text, size_t here, size_t end):
+cdef list _args(const char* text, size_t here, size_t end):
     cdef int64_t count, size, _
     cdef list words = []
     header(text, &here, end, &count)
@@ -32,18 +32,18 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
     """
     cdef const char* text = PyBytes_AS_STRING(encoded)
     cdef size_t here = 0, end = PyBytes_GET_SIZE(encoded), start, run_start = 0
-    cdef int64_t count, size, word
+    cdef int64_t count, size, arg
     cdef list found = []
     cdef bint has_one_key = False
     running = None
     while here < end:
         start, taker = here, None
         header(text, &here, end, &count)
-        for word in range(count):
+        for arg in range(count):
             header(text, &here, end, &size)
-            if word == 0:
+            if arg == 0:
                 has_one_key = count > 1 and text[here:here + size] in of_one_key
-            elif word == 1 and has_one_key:
+            elif arg == 1 and has_one_key:
                 taker = takers.get(slot_of(text + here, size))
             here += size + 2
         if taker is not running:
@@ -51,7 +51,7 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
                 found.append((running, encoded[run_start:start]))
             running, run_start = taker, start
         if not has_one_key:
-            found.append((None, _words(text, start, end)))
+            found.append((None, _args(text, start, end)))
     if running is not None:
         found.append((running, encoded[run_start:]))
     return found
@@ -61,11 +61,11 @@ def encoded_bytes(list requests not None):
     """The size of the requests on the wire."""
     cdef size_t total = 0
     cdef list argv
-    cdef bytes word
+    cdef bytes arg
     for argv in requests:
         total += _head_bytes(len(argv))
-        for word in argv:
-            total += _head_bytes(PyBytes_GET_SIZE(word)) + PyBytes_GET_SIZE(word) + 2
+        for arg in argv:
+            total += _head_bytes(PyBytes_GET_SIZE(arg)) + PyBytes_GET_SIZE(arg) + 2
     return total
 
 
@@ -102,14 +102,14 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
         key = argv[1]
         if not served[slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))]:
             break
-        request = run_words(handler, call, argv, False)
-        if request.refusal.size:
+        request = run_args(handler, call, argv, False)
+        if request.error.size:
             break
         request.forget_reply()
         done += 1
         change_count += request.change_count
         if request.change_count and request.is_followed:
-            for db_index, words in [(index, argv)] if request.retold_count == NOT_RETOLD else retold_in(request, index):
+            for db_index, words in [(index, argv)] if request.rewritten_count == NOT_REWRITTEN else rewritten_in(request, index):
                 propagate(db_index, words)
     call.changes.total += change_count
     return done

@@ -1,9 +1,9 @@
 """What the data plane and the I/O threads use of OpenSSL: see openssl.pyx."""
 
 cdef enum:
-    ROOM_BYTES_MIN = 36864  # twice the longest TLS record
+    CAPACITY_BYTES_MIN = 36864  # twice the longest TLS record
 
-cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_drained) noexcept nogil
+cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_drained) noexcept nogil
 cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* begun) noexcept nogil
 
 

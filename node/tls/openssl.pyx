@@ -115,13 +115,13 @@ cdef class SslHandle:
         return self.ssl != NULL
 
 
-cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_drained) noexcept nogil:
+cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_drained) noexcept nogil:
     """Like recv(2): returns the bytes of all complete records, 0 at EOF, or -1 and EAGAIN if there are none.
 
-    `room` is at least ROOM_BYTES_MIN. `is_drained` tells whether the socket had no more.
+    `capacity` is at least ROOM_BYTES_MIN. `is_drained` tells whether the socket had no more.
     """
     cdef char[RAW_BYTES] raw
-    cdef size_t wanted = min(<size_t> RAW_BYTES, room - RECORD_BYTES_MAX), total = 0
+    cdef size_t wanted = min(<size_t> RAW_BYTES, capacity - RECORD_BYTES_MAX), total = 0
     cdef ssize_t got
     cdef int count, failure
     while True:
@@ -132,7 +132,7 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t room, bint* is_draine
         BIO_write(SSL_get_rbio(ssl), raw, <int> got)
         ERR_clear_error()
         while True:
-            count = SSL_read(ssl, data + total, <int> (room - total))
+            count = SSL_read(ssl, data + total, <int> (capacity - total))
             if count <= 0:
                 break
             total += count

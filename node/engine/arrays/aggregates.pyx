@@ -14,11 +14,11 @@ from libc.string cimport memcmp
 from node.engine.arrays.cells cimport DIGITS_MAX, is_number, number_of, read_cell
 from node.engine.arrays.common cimport is_decimal, is_kept_as_double, read_array, read_index
 from node.engine.arrays.value cimport Walk, next_element, open_walk
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.lists.runs cimport Item, read_text
 from node.engine.long_doubles cimport parse_long_double
 from node.engine.numbers cimport parse_integer
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 
 from node.engine.arrays.commands import OF_ARRAYS, READS
 from node.registry.spec import READONLY, compiled
@@ -91,23 +91,23 @@ cdef bint _read_number(Item* item, Number* number) noexcept nogil:
     return True
 
 
-cdef int _operation(Request request, int word) noexcept nogil:
-    """The operation named by argument `word`; -1 if it is unknown."""
-    if request.is_word(word, b"sum"):
+cdef int _operation(Request request, int arg) noexcept nogil:
+    """The operation named by argument `arg`; -1 if it is unknown."""
+    if request.arg_is(arg, b"sum"):
         return SUM
-    if request.is_word(word, b"min"):
+    if request.arg_is(arg, b"min"):
         return LEAST
-    if request.is_word(word, b"max"):
+    if request.arg_is(arg, b"max"):
         return GREATEST
-    if request.is_word(word, b"and"):
+    if request.arg_is(arg, b"and"):
         return ALL_BITS
-    if request.is_word(word, b"or"):
+    if request.arg_is(arg, b"or"):
         return ANY_BITS
-    if request.is_word(word, b"xor"):
+    if request.arg_is(arg, b"xor"):
         return ODD_BITS
-    if request.is_word(word, b"match"):
+    if request.arg_is(arg, b"match"):
         return EQUAL
-    return USED if request.is_word(word, b"used") else -1
+    return USED if request.arg_is(arg, b"used") else -1
 
 
 cdef int _reply_count(Request request, Walk* walk, int operation) noexcept nogil:
@@ -119,7 +119,7 @@ cdef int _reply_count(Request request, Walk* walk, int operation) noexcept nogil
     while next_element(walk, &index, &item):
         if operation == EQUAL:
             read_cell(&item, digits)
-            count += item.size == request.sizes[5] and memcmp(item.text, request.words[5], item.size) == 0
+            count += item.size == request.sizes[5] and memcmp(item.text, request.argv[5], item.size) == 0
         else:
             count += 1
     return request.reply_integer(count)
@@ -224,13 +224,13 @@ cdef int arop(Request request) noexcept nogil:
         return 0
     operation = _operation(request, 4)
     if operation < 0:
-        return request.refuse(b"ERR unknown operation")
-    if operation == EQUAL and request.count != 6:
-        return request.refuse(b"ERR MATCH requires a value argument")
-    if operation != EQUAL and request.count != 5:
-        return request.refuse(b"ERR wrong number of arguments for 'arop' command")
+        return request.reply_error(b"ERR unknown operation")
+    if operation == EQUAL and request.argc != 6:
+        return request.reply_error(b"ERR MATCH requires a value argument")
+    if operation != EQUAL and request.argc != 5:
+        return request.reply_error(b"ERR wrong number of arguments for 'arop' command")
     found = read_array(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == MISSING:
         return request.reply_integer(0) if operation >= EQUAL else request.reply_null()
@@ -243,7 +243,7 @@ cdef int arop(Request request) noexcept nogil:
 
 
 compiled(
-    whole(arop), b"AROP",
+    engine_handler(arop), b"AROP",
     "Aggregates the elements between two indices: the sum, minimum, maximum or a bitwise combination of the numbers, "
     "or a count of all elements or of those equal to a value.",
     arity=-5, flags=READONLY, keys=READS, complexity="O(M), M: elements in the range", **OF_ARRAYS,

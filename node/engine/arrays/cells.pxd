@@ -61,7 +61,7 @@ cdef inline Cells cells_at(const char* start) noexcept nogil:
     return cells
 
 
-cdef inline uint64_t place_at(const Cells* cells, size_t nth) noexcept nogil:
+cdef inline uint64_t position_at(const Cells* cells, size_t nth) noexcept nogil:
     cdef uint16_t two
     cdef uint32_t four
     cdef uint64_t eight
@@ -79,14 +79,14 @@ cdef inline uint64_t place_at(const Cells* cells, size_t nth) noexcept nogil:
     return eight
 
 
-cdef inline size_t cells_before(const Cells* cells, uint64_t place) noexcept nogil:
-    """The number of strings before position `place`."""
+cdef inline size_t cells_before(const Cells* cells, uint64_t position) noexcept nogil:
+    """The number of strings before position `position`."""
     cdef size_t low = 0, high = cells.run.count, middle
     if not cells.width:
-        return 0 if place <= cells.first else min(place - cells.first, high)
+        return 0 if position <= cells.first else min(position - cells.first, high)
     while low < high:
         middle = (low + high) >> 1
-        if place_at(cells, middle) < place:
+        if position_at(cells, middle) < position:
             low = middle + 1
         else:
             high = middle
@@ -129,12 +129,12 @@ cdef inline void read_cell(Item* item, char* digits) noexcept nogil:
 
 cdef void begin_cells(Draft* draft, char* memory, size_t count, uint64_t first, uint64_t last) noexcept nogil
 cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop, int64_t moved) noexcept nogil
-cdef void add_words(Draft* draft, uint64_t place, const Words* words, size_t kept_max) noexcept nogil
+cdef void add_args(Draft* draft, uint64_t position, const Words* argv, size_t kept_max) noexcept nogil
 cdef size_t end_cells(Draft* draft) noexcept nogil
 cdef size_t splice_cells(
-    const Cells* cells, uint64_t low, uint64_t high, const Words* words, size_t kept_max, char* to
+    const Cells* cells, uint64_t low, uint64_t high, const Words* argv, size_t kept_max, char* to
 ) noexcept nogil
-cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* word, size_t kept_max) noexcept nogil
+cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* arg, size_t kept_max) noexcept nogil
 cdef void read_nth(const Cells* cells, size_t nth, Item* item) noexcept nogil
 cdef void free_far(const Cells* cells, size_t start, size_t stop) noexcept nogil
 cdef void copy_far(const char* start) noexcept nogil

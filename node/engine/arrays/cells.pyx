@@ -144,16 +144,16 @@ cdef void begin_cells(Draft* draft, char* memory, size_t count, uint64_t first, 
     memcpy(memory + 4, &start, 2)
 
 
-cdef inline void _put_place(Draft* draft, uint64_t place) noexcept nogil:
+cdef inline void _put_position(Draft* draft, uint64_t position) noexcept nogil:
     cdef char* to = draft.start + HEAD_BYTES + draft.written * draft.width
     if draft.width == 1:
-        to[0] = <char> place
+        to[0] = <char> position
     elif draft.width == 2:
-        memcpy(to, &place, 2)
+        memcpy(to, &position, 2)
     elif draft.width == 4:
-        memcpy(to, &place, 4)
+        memcpy(to, &position, 4)
     elif draft.width == 8:
-        memcpy(to, &place, 8)
+        memcpy(to, &position, 8)
     draft.written += 1
 
 
@@ -180,19 +180,19 @@ cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop,
         draft.written += stop - start
     else:
         for nth in range(start, stop):
-            _put_place(draft, place_at(cells, nth) + moved)
+            _put_position(draft, position_at(cells, nth) + moved)
 
 
-cdef void add_words(Draft* draft, uint64_t place, const Words* words, size_t kept_max) noexcept nogil:
-    """Adds arguments from position `place` on. Those longer than `kept_max` get their own blocks."""
+cdef void add_args(Draft* draft, uint64_t position, const Words* argv, size_t kept_max) noexcept nogil:
+    """Adds arguments from position `position` on. Those longer than `kept_max` get their own blocks."""
     cdef char[ITEM_BYTES_MAX] memory
     cdef size_t nth
     cdef Item item
-    for nth in range(words.count):
-        _make_item(&item, memory, words.texts[nth], words.sizes[nth], kept_max)
+    for nth in range(argv.count):
+        _make_item(&item, memory, argv.texts[nth], argv.sizes[nth], kept_max)
         draft.to = write_text(draft.size_to, draft.to, &item)
         draft.size_to += 1
-        _put_place(draft, place + nth)
+        _put_position(draft, position + nth)
 
 
 cdef size_t end_cells(Draft* draft) noexcept nogil:
@@ -203,38 +203,38 @@ cdef size_t end_cells(Draft* draft) noexcept nogil:
 
 
 cdef size_t splice_cells(
-    const Cells* cells, uint64_t low, uint64_t high, const Words* words, size_t kept_max, char* to
+    const Cells* cells, uint64_t low, uint64_t high, const Words* argv, size_t kept_max, char* to
 ) noexcept nogil:
-    """Copies `cells` to `to`, replacing positions `low` to `high` with `words`.
+    """Copies `cells` to `to`, replacing positions `low` to `high` with `argv`.
 
-    `words` has one string per position, or is empty. Returns the size in bytes; 0 if no string is left.
+    `argv` has one string per position, or is empty. Returns the size in bytes; 0 if no string is left.
     """
     cdef size_t start = cells_before(cells, low), stop = cells_before(cells, high + 1)
-    cdef size_t count = start + words.count + cells.run.count - stop
+    cdef size_t count = start + argv.count + cells.run.count - stop
     cdef uint64_t first, last
     cdef Draft draft
     if not count:
         return 0
-    first = place_at(cells, 0) if start else low if words.count else place_at(cells, stop)
+    first = position_at(cells, 0) if start else low if argv.count else position_at(cells, stop)
     if stop < cells.run.count:
-        last = place_at(cells, cells.run.count - 1)
+        last = position_at(cells, cells.run.count - 1)
     else:
-        last = high if words.count else place_at(cells, start - 1)
+        last = high if argv.count else position_at(cells, start - 1)
     begin_cells(&draft, to, count, first, last)
     add_cells(&draft, cells, 0, start, 0)
-    add_words(&draft, low, words, kept_max)
+    add_args(&draft, low, argv, kept_max)
     add_cells(&draft, cells, stop, cells.run.count, 0)
     return end_cells(&draft)
 
 
-cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* word, size_t kept_max) noexcept nogil:
+cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* arg, size_t kept_max) noexcept nogil:
     """Overwrites the `nth` string in place; False unless old and new are inline and of equal encoded size."""
     cdef char[ITEM_BYTES_MAX] memory
     cdef Item old, item
     read_nth(cells, nth, &old)
-    if _far_text(&old) != NULL or word.sizes[0] > kept_max:
+    if _far_text(&old) != NULL or arg.sizes[0] > kept_max:
         return False
-    _make_item(&item, memory, word.texts[0], word.sizes[0], kept_max)
+    _make_item(&item, memory, arg.texts[0], arg.sizes[0], kept_max)
     if item.size != old.size:
         return False
     memcpy(<char*> old.text, item.text, item.size)

@@ -8,12 +8,12 @@ from node.engine.request cimport Key, Request
 cdef enum:
     POSITIONS_MAX = 1000000  # per reply, gaps included
 
-cdef int read_array(Request request, Key* key, int word) noexcept nogil
-cdef int find_array(Request request, Key* key, int word) noexcept nogil
-cdef int make_array(Request request, Key* key, int word) noexcept nogil
-cdef bint parse_index(Request request, int word, uint64_t* index) noexcept nogil
-cdef bint read_index(Request request, int word, uint64_t* index) noexcept nogil
-cdef bint read_limit(Request request, int word, uint64_t* limit) noexcept nogil
+cdef int read_array(Request request, Key* key, int arg) noexcept nogil
+cdef int find_array(Request request, Key* key, int arg) noexcept nogil
+cdef int make_array(Request request, Key* key, int arg) noexcept nogil
+cdef bint parse_index(Request request, int arg, uint64_t* index) noexcept nogil
+cdef bint read_index(Request request, int arg, uint64_t* index) noexcept nogil
+cdef bint read_limit(Request request, int arg, uint64_t* limit) noexcept nogil
 cdef int reply_index(Request request, uint64_t index) noexcept nogil
 cdef int reply_element(Request request, const Item* item) noexcept nogil
 cdef bint is_decimal(const Item* text) noexcept nogil

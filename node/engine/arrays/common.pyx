@@ -15,21 +15,21 @@ from node.engine.streams.ids cimport write_unsigned
 # Keys
 
 
-cdef int read_array(Request request, Key* key, int word) noexcept nogil:
-    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED if it is not an array."""
-    request.read(key, word)
+cdef int read_array(Request request, Key* key, int arg) noexcept nogil:
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED if it is not an array."""
+    request.read(key, arg)
     return of_type(request, key, is_array)
 
 
-cdef int find_array(Request request, Key* key, int word) noexcept nogil:
+cdef int find_array(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_array`, but for writing: counts neither a hit nor a miss."""
-    request.find(key, word)
+    request.find(key, arg)
     return of_type(request, key, is_array)
 
 
-cdef int make_array(Request request, Key* key, int word) noexcept nogil:
+cdef int make_array(Request request, Key* key, int arg) noexcept nogil:
     """Like `find_array`, but creates an empty array if the key is missing. The caller must then fill it."""
-    cdef int found = find_array(request, key, word)
+    cdef int found = find_array(request, key, arg)
     if found == MISSING:
         request.put(key, SMALL_ARRAY, NO_CELLS, HEAD_BYTES)
     return found
@@ -38,14 +38,14 @@ cdef int make_array(Request request, Key* key, int word) noexcept nogil:
 # Indices
 
 
-cdef bint parse_index(Request request, int word, uint64_t* index) noexcept nogil:
+cdef bint parse_index(Request request, int arg, uint64_t* index) noexcept nogil:
     """Parses a 64-bit number like C's `strtoull`: allows leading blanks and a sign, stops at a zero byte."""
-    cdef const char* text = request.words[word]
-    cdef const char* end = text + request.sizes[word]
+    cdef const char* text = request.argv[arg]
+    cdef const char* end = text + request.sizes[arg]
     cdef int64_t number
     cdef int digit
     cdef bint is_negative
-    if parse_integer(text, request.sizes[word], &number):
+    if parse_integer(text, request.sizes[arg], &number):
         index[0] = <uint64_t> number
         return number >= 0
     while text < end and (text[0] == c" " or 9 <= text[0] <= 13):
@@ -67,21 +67,21 @@ cdef bint parse_index(Request request, int word, uint64_t* index) noexcept nogil
     return True
 
 
-cdef bint read_index(Request request, int word, uint64_t* index) noexcept nogil:
+cdef bint read_index(Request request, int arg, uint64_t* index) noexcept nogil:
     """Parses an element index; refuses the request and returns False if it is invalid."""
-    if parse_index(request, word, index) and index[0] != UINT64_MAX:
+    if parse_index(request, arg, index) and index[0] != UINT64_MAX:
         return True
-    request.refuse(b"ERR invalid array index")
+    request.reply_error(b"ERR invalid array index")
     return False
 
 
-cdef bint read_limit(Request request, int word, uint64_t* limit) noexcept nogil:
+cdef bint read_limit(Request request, int arg, uint64_t* limit) noexcept nogil:
     """Parses the value of LIMIT; refuses the request and returns False if it is invalid."""
     cdef int64_t number
-    if not request.integer(word, &number):
+    if not request.integer(arg, &number):
         return False
     if number <= 0:
-        request.refuse(b"ERR LIMIT must be positive")
+        request.reply_error(b"ERR LIMIT must be positive")
         return False
     limit[0] = <uint64_t> number
     return True

@@ -16,13 +16,13 @@ from node.engine.files.listpacks cimport Text
 from node.engine.arrays.cells cimport DIGITS_MAX, Words, read_cell
 from node.engine.arrays.common cimport is_decimal, is_kept_as_double, write_decimal
 from node.engine.arrays.value cimport (
-    NO_INDEX, SMALL_ARRAY, SMALL_ROOM, BigArray, Walk, array_count, array_cursor, array_type, new_array, next_element, open_walk,
-    put_words, small_value,
+    NO_INDEX, SMALL_ARRAY, SMALL_CAPACITY, BigArray, Walk, array_count, array_cursor, array_type, new_array, next_element, open_walk,
+    put_args, small_value,
 )
 from node.engine.buffer cimport Buffer, append, close
 from node.engine.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.files.reading cimport (
-    Input, read_length, read_string, refuse, skip_bytes, skip_strings,
+    Input, read_length, read_string, reply_error, skip_bytes, skip_strings,
 )
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace.database cimport Limits
@@ -89,7 +89,7 @@ cdef bint _read_head(Input* data, uint64_t* count, uint64_t* cursor) noexcept no
         return False
     if has_cursor and not read_length(data, cursor):
         return False
-    return count[0] > 0 or refuse(data, b"an array without elements")
+    return count[0] > 0 or reply_error(data, b"an array without elements")
 
 
 cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
@@ -99,9 +99,9 @@ cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
     while is_fine and count:
         is_fine = read_length(&data, &index) and read_length(&data, &code)
         if is_fine and index == NO_INDEX:
-            is_fine = refuse(&data, b"an array index out of range")
+            is_fine = reply_error(&data, b"an array index out of range")
         elif is_fine and code > SHORT_TEXT:
-            is_fine = refuse(&data, b"an array element of unknown type")
+            is_fine = reply_error(&data, b"an array element of unknown type")
         elif is_fine:
             is_fine = skip_bytes(&data, 1, NUMBER_BYTES) if code in (NUMBER, DECIMAL) else skip_strings(&data, 1)
         count -= 1
@@ -109,14 +109,14 @@ cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
     return is_fine
 
 
-cdef bint _read_element(Input* data, Buffer* room, uint64_t* index, Text* text, char* digits) noexcept nogil:
+cdef bint _read_element(Input* data, Buffer* capacity, uint64_t* index, Text* text, char* digits) noexcept nogil:
     cdef uint64_t code
     cdef int64_t number
     cdef double decimal
     if not read_length(data, index) or not read_length(data, &code):
         return False
     if code != NUMBER and code != DECIMAL:
-        return read_string(data, room, text)
+        return read_string(data, capacity, text)
     text.start = digits
     if code == NUMBER:
         memcpy(&number, data.at, NUMBER_BYTES)
@@ -130,23 +130,23 @@ cdef bint _read_element(Input* data, Buffer* room, uint64_t* index, Text* text, 
 
 cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     cdef char[DOUBLE_BYTES_MAX + 2] digits
-    cdef char[SMALL_ROOM] small
+    cdef char[SMALL_CAPACITY] small
     cdef uint64_t count, cursor, index
     cdef BigArray* big
-    cdef Buffer room
-    cdef Words word
+    cdef Buffer capacity
+    cdef Words arg
     cdef Text text
     cdef size_t size
     if not _read_head(data, &count, &cursor) or not _is_whole(data[0], count, data):
         return False
-    memset(&room, 0, sizeof(room))
+    memset(&capacity, 0, sizeof(capacity))
     big = new_array(limits)
     big.cursor = cursor
-    word.texts, word.sizes, word.count = &text.start, &text.size, 1
-    while count and _read_element(data, &room, &index, &text, digits):
-        put_words(big, limits, index, word)
+    arg.texts, arg.sizes, arg.count = &text.start, &text.size, 1
+    while count and _read_element(data, &capacity, &index, &text, digits):
+        put_args(big, limits, index, arg)
         count -= 1
-    close(&room)
+    close(&capacity)
     size = 0 if count else small_value(big, 1, small)
     if size:
         value.kind = SMALL_ARRAY

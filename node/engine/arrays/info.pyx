@@ -11,16 +11,16 @@ Source: the page of ARINFO; redis-server 8.8 for what it counts.
 from libc.stdint cimport uint64_t
 from libc.string cimport memset, strlen
 
-from node.engine.arrays.cells cimport Cells, cells_at, place_at
+from node.engine.arrays.cells cimport Cells, cells_at, position_at
 from node.engine.arrays.common cimport read_array, reply_index
 from node.engine.arrays.value cimport (
     NO_INDEX, PAGE_BITS, BigArray, Slice, Walk, array_count, array_cursor, array_length, big_array, next_element, open_walk,
 )
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.keyspace.database cimport Limits
 from node.engine.lists.runs cimport Item
 from node.engine.records cimport is_big
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.streams.order cimport Place, entry_at, move_on, to_first
 
 from node.engine.arrays.commands import OF_ARRAYS, READS
@@ -28,22 +28,22 @@ from node.registry.spec import READONLY, compiled
 
 cdef enum:
     BLOCK_BITS = 11  # log2 of the slices per block of Redis's directory
-    DENSE_ROOM_MIN = 8
-    SPARSE_ROOM_MIN = 4
+    DENSE_CAPACITY_MIN = 8
+    SPARSE_CAPACITY_MIN = 4
     FIRST_BLOCKS = 4
 
 
 cdef struct Shape:
     uint64_t places  # positions per slice
     uint64_t dense, sparse  # slices
-    uint64_t dense_room, dense_count, sparse_room  # totals over all dense or all sparse slices
+    uint64_t dense_capacity, dense_count, sparse_capacity  # totals over all dense or all sparse slices
     uint64_t blocks, last  # `last`: the number of the last slice
 
 
-cdef uint64_t _doubled(uint64_t room, uint64_t needed) noexcept nogil:
-    while room < needed:
-        room *= 2
-    return room
+cdef uint64_t _doubled(uint64_t capacity, uint64_t needed) noexcept nogil:
+    while capacity < needed:
+        capacity *= 2
+    return capacity
 
 
 cdef void _add_slice(Shape* shape, const Limits* limits, uint64_t number, uint64_t count, uint64_t span, bint is_dense) noexcept nogil:
@@ -54,30 +54,30 @@ cdef void _add_slice(Shape* shape, const Limits* limits, uint64_t number, uint64
     if is_dense:
         shape.dense += 1
         shape.dense_count += count
-        shape.dense_room += min(_doubled(DENSE_ROOM_MIN, span), shape.places)
+        shape.dense_capacity += min(_doubled(DENSE_CAPACITY_MIN, span), shape.places)
     else:
         shape.sparse += 1
-        shape.sparse_room += min(_doubled(SPARSE_ROOM_MIN, count), max(<uint64_t> limits.array_sparse_max, count))
+        shape.sparse_capacity += min(_doubled(SPARSE_CAPACITY_MIN, count), max(<uint64_t> limits.array_sparse_max, count))
 
 
 cdef uint64_t _span(const Slice* slice) noexcept nogil:
     """The number of positions from the first to the last element of a dense slice."""
     cdef char** pages = <char**> slice.memory
     cdef Cells first = cells_at(pages[0]), last = cells_at(pages[slice.pages - 1])
-    return (<uint64_t> (slice.pages - 1) << PAGE_BITS) + place_at(&last, last.run.count - 1) - place_at(&first, 0) + 1
+    return (<uint64_t> (slice.pages - 1) << PAGE_BITS) + position_at(&last, last.run.count - 1) - position_at(&first, 0) + 1
 
 
 cdef void _look_at_big(Shape* shape, const Limits* limits, const BigArray* big) noexcept nogil:
     cdef const Slice* slice
-    cdef Place place
+    cdef Place position
     shape.places = <uint64_t> 1 << big.bits
-    to_first(&place)
-    while place.chunk < big.slices.size:
-        slice = <const Slice*> entry_at(&big.slices, &place)
+    to_first(&position)
+    while position.chunk < big.slices.size:
+        slice = <const Slice*> entry_at(&big.slices, &position)
         _add_slice(
             shape, limits, <uint64_t> slice.number, slice.count, _span(slice) if slice.pages else slice.count, slice.pages != 0
         )
-        move_on(&big.slices, &place)
+        move_on(&big.slices, &position)
 
 
 cdef void _look_at_small(Shape* shape, const Limits* limits, const char* record) noexcept nogil:
@@ -111,14 +111,14 @@ cdef int arinfo(Request request) noexcept nogil:
     cdef Key key
     cdef Shape shape
     cdef int found, fields
-    cdef bint is_full = request.count > 2, is_flat
-    if is_full and (request.count > 3 or not request.is_word(2, b"full")):
-        return request.refuse_syntax()
+    cdef bint is_full = request.argc > 2, is_flat
+    if is_full and (request.argc > 3 or not request.arg_is(2, b"full")):
+        return request.reply_syntax_error()
     found = read_array(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == MISSING:
-        return request.refuse(b"ERR no such key")
+        return request.reply_error(b"ERR no such key")
     memset(&shape, 0, sizeof(shape))
     if is_big(key.record):
         _look_at_big(&shape, &request.db.small, big_array(key.record))
@@ -137,13 +137,13 @@ cdef int arinfo(Request request) noexcept nogil:
     if is_full:
         _tell(request, b"dense-slices", shape.dense)
         _tell(request, b"sparse-slices", shape.sparse)
-        _tell_mean(request, b"avg-dense-size", shape.dense_room, shape.dense)
-        _tell_mean(request, b"avg-dense-fill", shape.dense_count, shape.dense_room)
-        _tell_mean(request, b"avg-sparse-size", shape.sparse_room, shape.sparse)
+        _tell_mean(request, b"avg-dense-size", shape.dense_capacity, shape.dense)
+        _tell_mean(request, b"avg-dense-fill", shape.dense_count, shape.dense_capacity)
+        _tell_mean(request, b"avg-sparse-size", shape.sparse_capacity, shape.sparse)
     return 0
 
 
 compiled(
-    whole(arinfo), b"ARINFO", "Describes how an array is stored; FULL adds how full its slices are.",
+    engine_handler(arinfo), b"ARINFO", "Describes how an array is stored; FULL adds how full its slices are.",
     arity=-2, flags=READONLY, keys=READS, complexity="O(S), S: slices", **OF_ARRAYS,
 )

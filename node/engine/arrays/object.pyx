@@ -50,9 +50,9 @@ cdef class Array(Held):
         cdef Limits small = limits_of(limits)
         cdef const char* start = PyBytes_AS_STRING(text)
         cdef size_t size = PyBytes_GET_SIZE(text)
-        cdef Words word
-        word.texts, word.sizes, word.count = &start, &size, 1
-        set_elements(&key, &small, index, &word, array_cursor(key.record))
+        cdef Words arg
+        arg.texts, arg.sizes, arg.count = &start, &size, 1
+        set_elements(&key, &small, index, &arg, array_cursor(key.record))
         self.record = key.record
 
     def remove(self, uint64_t low, uint64_t high, limits):

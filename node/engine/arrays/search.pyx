@@ -11,12 +11,12 @@ from node.engine.arrays.cells cimport DIGITS_MAX, read_cell
 from node.engine.arrays.common cimport read_array, read_index, read_limit, reply_element, reply_index
 from node.engine.arrays.value cimport NO_INDEX, Walk, array_length, next_element, open_walk
 from node.engine.buffer cimport Buffer, append, clear, close, reserve
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.glob cimport matches
 from node.engine.lists.runs cimport Item
 from node.engine.memory cimport allocate, free
 from node.engine.regex cimport REGEX_BYTES_MAX, Regex, close_regex, open_regex, regex_finds
-from node.engine.request cimport REFUSED, Key, Request
+from node.engine.request cimport FAILED, Key, Request
 
 from node.engine.arrays.commands import OF_ARRAYS, READS
 from node.registry.spec import READONLY, compiled
@@ -63,52 +63,52 @@ cdef inline void _put_lower(Buffer* to, const Item* item) noexcept nogil:
 # Parsing the request
 
 
-cdef int _kind(Request request, int word) noexcept nogil:
-    """The kind of condition that argument `word` starts; 0 if it starts none."""
-    if request.is_word(word, b"exact"):
+cdef int _kind(Request request, int arg) noexcept nogil:
+    """The kind of condition that argument `arg` starts; 0 if it starts none."""
+    if request.arg_is(arg, b"exact"):
         return EQUALS
-    if request.is_word(word, b"match"):
+    if request.arg_is(arg, b"match"):
         return CONTAINS
-    if request.is_word(word, b"glob"):
+    if request.arg_is(arg, b"glob"):
         return IS_LIKE
-    return FINDS if request.is_word(word, b"re") else 0
+    return FINDS if request.arg_is(arg, b"re") else 0
 
 
-cdef int _add_condition(Request request, Search* search, int kind, int word) noexcept nogil:
+cdef int _add_condition(Request request, Search* search, int kind, int arg) noexcept nogil:
     cdef Condition* condition = &search.conditions[search.count]
     if search.count == CONDITIONS_MAX:
-        return request.refuse(b"ERR too many predicates, maximum is 250")
-    if kind == FINDS and request.sizes[word] > REGEX_BYTES_MAX:
-        return request.refuse(b"ERR regular expression is too long, maximum is 2048 bytes")
-    condition.kind, condition.wanted.text, condition.wanted.size = kind, request.words[word], request.sizes[word]
+        return request.reply_error(b"ERR too many predicates, maximum is 250")
+    if kind == FINDS and request.sizes[arg] > REGEX_BYTES_MAX:
+        return request.reply_error(b"ERR regular expression is too long, maximum is 2048 bytes")
+    condition.kind, condition.wanted.text, condition.wanted.size = kind, request.argv[arg], request.sizes[arg]
     search.count += 1
     return 0
 
 
 cdef void _read_options(Request request, Search* search) noexcept nogil:
     """Parses conditions and options, in any order. May refuse the request."""
-    cdef int word = 4, kind
-    while word < request.count and not request.refusal.size:
-        kind = _kind(request, word)
-        if kind or request.is_word(word, b"limit"):
-            if word + 1 == request.count:
-                request.refuse_syntax()
+    cdef int arg = 4, kind
+    while arg < request.argc and not request.error.size:
+        kind = _kind(request, arg)
+        if kind or request.arg_is(arg, b"limit"):
+            if arg + 1 == request.argc:
+                request.reply_syntax_error()
             elif kind:
-                _add_condition(request, search, kind, word + 1)
+                _add_condition(request, search, kind, arg + 1)
             else:
-                read_limit(request, word + 1, &search.limit)
-            word += 1
-        elif request.is_word(word, b"withvalues"):
+                read_limit(request, arg + 1, &search.limit)
+            arg += 1
+        elif request.arg_is(arg, b"withvalues"):
             search.replies_values = True
-        elif request.is_word(word, b"nocase"):
+        elif request.arg_is(arg, b"nocase"):
             search.nocase = True
-        elif request.is_word(word, b"and") or request.is_word(word, b"or"):
-            search.wants_all = request.is_word(word, b"and")
+        elif request.arg_is(arg, b"and") or request.arg_is(arg, b"or"):
+            search.wants_all = request.arg_is(arg, b"and")
         else:
-            request.refuse_syntax()
-        word += 1
+            request.reply_syntax_error()
+        arg += 1
     if not search.count:
-        request.refuse_syntax()
+        request.reply_syntax_error()
 
 
 cdef void _prepare(Request request, Search* search) noexcept nogil:
@@ -125,16 +125,16 @@ cdef void _prepare(Request request, Search* search) noexcept nogil:
         condition = &search.conditions[nth]
         if condition.kind == FINDS:
             if not condition.wanted.size:
-                request.refuse(b"ERR regular expression is empty")
+                request.reply_error(b"ERR regular expression is empty")
                 return
             error = open_regex(&condition.regex, condition.wanted.text, condition.wanted.size, search.nocase)
             search.regexes = nth + 1
             if error != NULL:
-                request.refuse(b"ERR invalid regular expression: ")
-                append(&request.refusal, error, strlen(error))
+                request.reply_error(b"ERR invalid regular expression: ")
+                append(&request.error, error, strlen(error))
                 return
             if condition.regex.has_references:
-                request.refuse(b"ERR regular expression backreferences are not supported")
+                request.reply_error(b"ERR regular expression backreferences are not supported")
                 return
         elif search.nocase and condition.kind != IS_LIKE:
             _put_lower(&search.wanted, &condition.wanted)
@@ -182,15 +182,15 @@ cdef bint _is_found(Search* search, Item text) noexcept nogil:
     return search.wants_all
 
 
-cdef bint _read_bound(Request request, int word, uint64_t* index, bint* is_end) noexcept nogil:
+cdef bint _read_bound(Request request, int arg, uint64_t* index, bint* is_end) noexcept nogil:
     """Parses an index, or `-` or `+` for the first or last one; False if the request is refused."""
-    is_end[0] = request.is_word(word, b"+")
+    is_end[0] = request.arg_is(arg, b"+")
     index[0] = 0
-    return is_end[0] or request.is_word(word, b"-") or read_index(request, word, index)
+    return is_end[0] or request.arg_is(arg, b"-") or read_index(request, arg, index)
 
 
 cdef void _reply_found(Request request, Search* search, Walk* walk) noexcept nogil:
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     cdef uint64_t index, replied = 0
     cdef Item item
     while replied < search.limit and next_element(walk, &index, &item):
@@ -201,7 +201,7 @@ cdef void _reply_found(Request request, Search* search, Walk* walk) noexcept nog
             if search.replies_values:
                 reply_element(request, &item)
             replied += 1
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
 
 
 cdef int argrep(Request request) noexcept nogil:
@@ -215,24 +215,24 @@ cdef int argrep(Request request) noexcept nogil:
         return 0
     memset(&search, 0, sizeof(search))
     search.limit = NO_INDEX
-    search.conditions = <Condition*> allocate(min(request.count // 2, CONDITIONS_MAX + 1) * sizeof(Condition))
+    search.conditions = <Condition*> allocate(min(request.argc // 2, CONDITIONS_MAX + 1) * sizeof(Condition))
     _read_options(request, &search)
-    if not request.refusal.size:
+    if not request.error.size:
         _prepare(request, &search)
-    if not request.refusal.size:
+    if not request.error.size:
         found = read_array(request, &key, 1)
         if found > 0:
             last = array_length(key.record) - 1
             open_walk(&walk, key.record, last if starts_last else start, last if stops_last else stop)
             _reply_found(request, &search, &walk)
-        elif found != REFUSED:
+        elif found != FAILED:
             request.reply(b"*0\r\n", 4)
     _close(&search)
     return 0
 
 
 compiled(
-    whole(argrep), b"ARGREP",
+    engine_handler(argrep), b"ARGREP",
     "Searches a range of an array by exact value, substring, pattern or regular expression; returns the matching indices.",
     arity=-6, flags=READONLY, keys=READS, complexity="O(M * P), M: bytes in the range, P: length of the patterns", **OF_ARRAYS,
 )

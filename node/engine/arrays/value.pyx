@@ -17,7 +17,7 @@ from libc.stdint cimport int64_t
 from libc.string cimport memset
 
 from node.engine.arrays.cells cimport (
-    CELLS_BYTES_MAX, DIGITS_MAX, HEAD_BYTES, KEPT_MAX, NO_CELLS, SMALL_KEPT_MAX, Draft, add_cells, add_words, begin_cells,
+    CELLS_BYTES_MAX, DIGITS_MAX, HEAD_BYTES, KEPT_MAX, NO_CELLS, SMALL_KEPT_MAX, Draft, add_cells, add_args, begin_cells,
     cells_before, copy_far, end_cells, far_bytes, free_far, overwrite_cell, read_cell, read_nth, splice_cells,
 )
 from node.engine.lists.runs cimport text_at
@@ -32,12 +32,12 @@ from node.engine.table cimport replace
 from node.engine.values cimport register_type, release
 
 cdef enum:
-    PAGE_PLACES = 1 << PAGE_BITS
+    PAGE_POSITIONS = 1 << PAGE_BITS
     CURSOR_BYTES_MAX = 8
     SMALL_ELEMENTS_MAX = 128
     SMALL_BYTES_MAX = 1024
     CLOSED_ELEMENTS = 1000  # elements freed per step, rounded up to whole slices
-    ROOM_STEP = 64  # blocks for cells are multiples of this many bytes; smaller ones have their exact size
+    CAPACITY_STEP = 64  # blocks for cells are multiples of this many bytes; smaller ones have their exact size
     CHUNK_BITS = 8  # log2 of the slices in a full chunk of an `Order`
 
 
@@ -87,24 +87,24 @@ cdef inline size_t _end_small(char* value, size_t size, uint64_t cursor) noexcep
     return size + _write_cursor(value + size, cursor)
 
 
-cdef bint _set_small(Key* key, uint64_t index, const Words* words, uint64_t cursor) noexcept nogil:
+cdef bint _set_small(Key* key, uint64_t index, const Words* argv, uint64_t cursor) noexcept nogil:
     """`set_elements` for a small array; False if the array must become big first."""
-    cdef char[SMALL_ROOM] value
+    cdef char[SMALL_CAPACITY] value
     cdef Cells cells = cells_at(value_of(key.record))
     cdef size_t nth, size = cells.bytes
-    if cells.run.count + words.count > SMALL_ELEMENTS_MAX:
+    if cells.run.count + argv.count > SMALL_ELEMENTS_MAX:
         return False
-    for nth in range(words.count):
-        if words.sizes[nth] > SMALL_KEPT_MAX:
+    for nth in range(argv.count):
+        if argv.sizes[nth] > SMALL_KEPT_MAX:
             return False
-        size += words.sizes[nth]
+        size += argv.sizes[nth]
     if size > SMALL_BYTES_MAX:
         return False
-    if words.count == 1 and cursor == array_cursor(key.record):
+    if argv.count == 1 and cursor == array_cursor(key.record):
         nth = cells_before(&cells, index)
-        if nth < cells.run.count and place_at(&cells, nth) == index and overwrite_cell(&cells, nth, words, SMALL_KEPT_MAX):
+        if nth < cells.run.count and position_at(&cells, nth) == index and overwrite_cell(&cells, nth, argv, SMALL_KEPT_MAX):
             return True
-    size = splice_cells(&cells, index, index + words.count - 1, words, SMALL_KEPT_MAX, value)
+    size = splice_cells(&cells, index, index + argv.count - 1, argv, SMALL_KEPT_MAX, value)
     _store_small(key, value, size, cursor)
     return True
 
@@ -115,19 +115,19 @@ cdef void _make_big(Key* key, const Limits* limits) noexcept nogil:
     cdef uint64_t index
     cdef Walk walk
     cdef Item item
-    cdef Words word
+    cdef Words arg
     big.cursor = array_cursor(key.record)
-    word.texts, word.sizes, word.count = &item.text, &item.size, 1
+    arg.texts, arg.sizes, arg.count = &item.text, &item.size, 1
     open_walk(&walk, key.record, 0, NO_INDEX)
     while next_element(&walk, &index, &item):
         read_cell(&item, digits)
-        put_words(big, limits, index, word)
+        put_args(big, limits, index, arg)
     _store(key, VALUE, &big, sizeof(big))
 
 
 cdef void store_array(Key* key, BigArray* big) noexcept nogil:
     """Stores `big` as the key's array and takes ownership of it. Converts it to a small array if it fits."""
-    cdef char[SMALL_ROOM] value
+    cdef char[SMALL_CAPACITY] value
     cdef size_t size = small_value(big, 1, value)
     if size:
         release(&big.head)
@@ -146,7 +146,7 @@ cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil:
     cdef size_t size = 0
     cdef Walk walk
     cdef Item item
-    cdef Words word
+    cdef Words arg
     cdef Draft draft
     if not big.count:
         return _end_small(to, 0, big.cursor)
@@ -161,12 +161,12 @@ cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil:
         size += item.size
         if item.size > SMALL_KEPT_MAX or size > <size_t> (SMALL_BYTES_MAX // part):
             return 0
-    word.texts, word.sizes, word.count = &item.text, &item.size, 1
+    arg.texts, arg.sizes, arg.count = &item.text, &item.size, 1
     begin_cells(&draft, to, count, first, index)
     _open_big(&walk, big, 0, NO_INDEX)
     while next_element(&walk, &index, &item):
         read_cell(&item, digits)
-        add_words(&draft, index, &word, SMALL_KEPT_MAX)
+        add_args(&draft, index, &arg, SMALL_KEPT_MAX)
     return _end_small(to, end_cells(&draft), big.cursor)
 
 
@@ -177,36 +177,36 @@ cdef inline Cells _cells_in(const char* memory) noexcept nogil:
     return cells_at(NO_CELLS if memory == NULL else memory)
 
 
-cdef inline size_t _room_for(size_t bytes) noexcept nogil:
+cdef inline size_t _capacity_for(size_t bytes) noexcept nogil:
     """The capacity for cells of this size, rounded up so that few changes need a new block."""
-    return bytes if bytes <= ROOM_STEP else (bytes + ROOM_STEP - 1) & ~<size_t> (ROOM_STEP - 1)
+    return bytes if bytes <= CAPACITY_STEP else (bytes + CAPACITY_STEP - 1) & ~<size_t> (CAPACITY_STEP - 1)
 
 
 cdef inline void _give_cells(char* memory) noexcept nogil:
-    give_block(memory, _room_for(cells_at(memory).bytes))
+    give_block(memory, _capacity_for(cells_at(memory).bytes))
 
 
 cdef void _put_cells(char** memory, const char* cells, size_t size) noexcept nogil:
     """Replaces the cells at `memory` with `size` bytes of new cells; size 0 frees them."""
     cdef size_t old = 0 if memory[0] == NULL else cells_at(memory[0]).bytes
-    if block_bytes(_room_for(old)) != block_bytes(_room_for(size)):
+    if block_bytes(_capacity_for(old)) != block_bytes(_capacity_for(size)):
         if old:
             _give_cells(memory[0])
-        memory[0] = take_block(_room_for(size)) if size else NULL
+        memory[0] = take_block(_capacity_for(size)) if size else NULL
     if size:
-        memcpy(bounded(memory[0], _room_for(size)), cells, size)
+        memcpy(bounded(memory[0], _capacity_for(size)), cells, size)
 
 
-cdef size_t _set_cells(char** memory, uint64_t place, const Words* words) noexcept nogil:
-    """Stores `words` in the cells from position `place` on; returns how many positions were empty."""
+cdef size_t _set_cells(char** memory, uint64_t position, const Words* argv) noexcept nogil:
+    """Stores `argv` in the cells from position `position` on; returns how many positions were empty."""
     cdef char[CELLS_BYTES_MAX] changed
     cdef Cells cells = _cells_in(memory[0])
-    cdef size_t start = cells_before(&cells, place), stop = cells_before(&cells, place + words.count)
-    if words.count == 1 and start < stop and overwrite_cell(&cells, start, words, KEPT_MAX):
+    cdef size_t start = cells_before(&cells, position), stop = cells_before(&cells, position + argv.count)
+    if argv.count == 1 and start < stop and overwrite_cell(&cells, start, argv, KEPT_MAX):
         return 0
     free_far(&cells, start, stop)
-    _put_cells(memory, changed, splice_cells(&cells, place, place + words.count - 1, words, KEPT_MAX, changed))
-    return words.count - (stop - start)
+    _put_cells(memory, changed, splice_cells(&cells, position, position + argv.count - 1, argv, KEPT_MAX, changed))
+    return argv.count - (stop - start)
 
 
 cdef size_t _cut_cells(char** memory, uint64_t low, uint64_t high) noexcept nogil:
@@ -254,15 +254,15 @@ cdef void _make_dense(Slice* slice, uint64_t first, uint64_t last) noexcept nogi
     cdef uint64_t page
     cdef Draft draft
     if cells.run.count:
-        first = min(first, place_at(&cells, 0) >> PAGE_BITS)
-        last = max(last, place_at(&cells, cells.run.count - 1) >> PAGE_BITS)
+        first = min(first, position_at(&cells, 0) >> PAGE_BITS)
+        last = max(last, position_at(&cells, cells.run.count - 1) >> PAGE_BITS)
     _set_window(slice, first, last)
     while start < cells.run.count:
-        page = place_at(&cells, start) >> PAGE_BITS
+        page = position_at(&cells, start) >> PAGE_BITS
         stop = cells_before(&cells, (page + 1) << PAGE_BITS)
         begin_cells(
-            &draft, page_cells, stop - start, place_at(&cells, start) & (PAGE_PLACES - 1),
-            place_at(&cells, stop - 1) & (PAGE_PLACES - 1)
+            &draft, page_cells, stop - start, position_at(&cells, start) & (PAGE_POSITIONS - 1),
+            position_at(&cells, stop - 1) & (PAGE_POSITIONS - 1)
         )
         add_cells(&draft, &cells, start, stop, -<int64_t> (page << PAGE_BITS))
         _put_cells(&_pages(slice)[page - first], page_cells, end_cells(&draft))
@@ -280,8 +280,8 @@ cdef void _make_sparse(Slice* slice) noexcept nogil:
     cdef size_t page
     cdef Draft draft
     begin_cells(
-        &draft, gathered, slice.count, base + place_at(&first, 0),
-        base + ((slice.pages - 1) << PAGE_BITS) + place_at(&cells, cells.run.count - 1)
+        &draft, gathered, slice.count, base + position_at(&first, 0),
+        base + ((slice.pages - 1) << PAGE_BITS) + position_at(&cells, cells.run.count - 1)
     )
     for page in range(slice.pages):
         if pages[page] != NULL:
@@ -299,27 +299,27 @@ cdef void _make_sparse(Slice* slice) noexcept nogil:
 cdef inline Slice* _slice_at(const BigArray* big, uint64_t number) noexcept nogil:
     """Looks up a slice by number; NULL if missing. Indexes directly if there are no gaps before it."""
     cdef uint64_t chunk = number >> CHUNK_BITS
-    cdef Place place
+    cdef Place position
     cdef Slice* slice
     if chunk < big.slices.size:
-        place.chunk, place.at = <uint32_t> chunk, number & ((1 << CHUNK_BITS) - 1)
-        if place.at < big.slices.chunks[place.chunk].count:
-            slice = <Slice*> entry_at(&big.slices, &place)
+        position.chunk, position.at = <uint32_t> chunk, number & ((1 << CHUNK_BITS) - 1)
+        if position.at < big.slices.chunks[position.chunk].count:
+            slice = <Slice*> entry_at(&big.slices, &position)
             if slice.number == number:
                 return slice
     return <Slice*> look_up(&big.slices, number)
 
 
-cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint64_t place, Words words) noexcept nogil:
-    """Stores `words` in a slice from position `place` on. All of them must fit in the slice."""
+cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint64_t position, Words argv) noexcept nogil:
+    """Stores `argv` in a slice from position `position` on. All of them must fit in the slice."""
     cdef Cells cells
-    cdef uint64_t last = (place + words.count - 1) >> PAGE_BITS, first = place >> PAGE_BITS
-    cdef size_t left = words.count, new = 0
+    cdef uint64_t last = (position + argv.count - 1) >> PAGE_BITS, first = position >> PAGE_BITS
+    cdef size_t left = argv.count, new = 0
     if not slice.pages:
         cells = _cells_in(slice.memory)
-        new = words.count - (cells_before(&cells, place + words.count) - cells_before(&cells, place))
+        new = argv.count - (cells_before(&cells, position + argv.count) - cells_before(&cells, position))
         if slice.count + new <= <size_t> limits.array_sparse_max:
-            _set_cells(&slice.memory, place, &words)
+            _set_cells(&slice.memory, position, &argv)
             left = 0
         else:
             new = 0
@@ -327,32 +327,32 @@ cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint6
     elif first < slice.first or last >= <uint64_t> slice.first + slice.pages:
         _set_window(slice, min(first, <uint64_t> slice.first), max(last, <uint64_t> slice.first + slice.pages - 1))
     while left:
-        words.count = min(left, PAGE_PLACES - (place & (PAGE_PLACES - 1)))
-        new += _set_cells(&_pages(slice)[(place >> PAGE_BITS) - slice.first], place & (PAGE_PLACES - 1), &words)
-        left -= words.count
-        place += words.count
-        words.texts += words.count
-        words.sizes += words.count
+        argv.count = min(left, PAGE_POSITIONS - (position & (PAGE_POSITIONS - 1)))
+        new += _set_cells(&_pages(slice)[(position >> PAGE_BITS) - slice.first], position & (PAGE_POSITIONS - 1), &argv)
+        left -= argv.count
+        position += argv.count
+        argv.texts += argv.count
+        argv.sizes += argv.count
     slice.count += <uint32_t> new
     big.count += new
 
 
-cdef void put_words(BigArray* big, const Limits* limits, uint64_t index, Words words) noexcept nogil:
-    """Stores `words` in a big array from `index` on."""
+cdef void put_args(BigArray* big, const Limits* limits, uint64_t index, Words argv) noexcept nogil:
+    """Stores `argv` in a big array from `index` on."""
     cdef uint64_t places = <uint64_t> 1 << big.bits
-    cdef size_t left = words.count
+    cdef size_t left = argv.count
     cdef Slice* slice
     while left:
-        words.count = min(left, places - (index & (places - 1)))
+        argv.count = min(left, places - (index & (places - 1)))
         slice = _slice_at(big, index >> big.bits)
         if slice == NULL:
             slice = <Slice*> add_to(&big.slices, index >> big.bits)
             slice.memory, slice.count, slice.first, slice.pages = NULL, 0, 0, 0
-        _set_in_slice(big, slice, limits, index & (places - 1), words)
-        left -= words.count
-        index += words.count
-        words.texts += words.count
-        words.sizes += words.count
+        _set_in_slice(big, slice, limits, index & (places - 1), argv)
+        left -= argv.count
+        index += argv.count
+        argv.texts += argv.count
+        argv.sizes += argv.count
 
 
 cdef size_t _cut_slice(Slice* slice, const Limits* limits, uint64_t low, uint64_t high) noexcept nogil:
@@ -366,7 +366,7 @@ cdef size_t _cut_slice(Slice* slice, const Limits* limits, uint64_t low, uint64_
     for page in range(max(first, low >> PAGE_BITS), min(last, high >> PAGE_BITS) + 1):
         if _pages(slice)[page - first] != NULL:
             base = page << PAGE_BITS
-            removed += _cut_cells(&_pages(slice)[page - first], max(low, base) - base, min(high - base, <uint64_t> PAGE_PLACES - 1))
+            removed += _cut_cells(&_pages(slice)[page - first], max(low, base) - base, min(high - base, <uint64_t> PAGE_POSITIONS - 1))
     slice.count -= <uint32_t> removed
     if not slice.count:
         give_block(slice.memory, slice.pages * sizeof(char*))
@@ -386,10 +386,10 @@ cdef bint check_slices(const BigArray* big) noexcept nogil:
     cdef uint64_t total = 0
     cdef size_t count, page
     cdef Slice* slice
-    cdef Place place
-    to_first(&place)
-    while place.chunk < big.slices.size:
-        slice = <Slice*> entry_at(&big.slices, &place)
+    cdef Place position
+    to_first(&position)
+    while position.chunk < big.slices.size:
+        slice = <Slice*> entry_at(&big.slices, &position)
         if slice.pages:
             count = 0
             for page in range(slice.pages):
@@ -401,26 +401,26 @@ cdef bint check_slices(const BigArray* big) noexcept nogil:
         if not count or count != slice.count:
             return False
         total += count
-        move_on(&big.slices, &place)
+        move_on(&big.slices, &position)
     return total == big.count
 
 
 # Any array
 
 
-cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Words* words, uint64_t cursor) noexcept nogil:
-    """Stores `words` from `index` on and sets the array's cursor to `cursor`."""
+cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Words* argv, uint64_t cursor) noexcept nogil:
+    """Stores `argv` from `index` on and sets the array's cursor to `cursor`."""
     if not is_big(key.record):
-        if _set_small(key, index, words, cursor):
+        if _set_small(key, index, argv, cursor):
             return
         _make_big(key, limits)
     big_array(key.record).cursor = cursor
-    put_words(big_array(key.record), limits, index, words[0])
+    put_args(big_array(key.record), limits, index, argv[0])
 
 
 cdef void set_cursor(Key* key, uint64_t cursor) noexcept nogil:
     """Sets the cursor: the next insert goes after this index, or to index 0 for NO_INDEX."""
-    cdef char[SMALL_ROOM] value
+    cdef char[SMALL_CAPACITY] value
     cdef size_t size
     if is_big(key.record):
         big_array(key.record).cursor = cursor
@@ -432,11 +432,11 @@ cdef void set_cursor(Key* key, uint64_t cursor) noexcept nogil:
 
 cdef uint64_t remove_elements(Key* key, const Limits* limits, uint64_t low, uint64_t high) noexcept nogil:
     """Removes the elements between two indices; returns how many. The caller must delete an empty array."""
-    cdef char[SMALL_ROOM] value
+    cdef char[SMALL_CAPACITY] value
     cdef BigArray* big
     cdef Cells cells
     cdef Slice* slice
-    cdef Place place
+    cdef Place position
     cdef Words none
     cdef uint64_t removed = 0, number, first
     cdef size_t size
@@ -451,8 +451,8 @@ cdef uint64_t remove_elements(Key* key, const Limits* limits, uint64_t low, uint
     big = big_array(key.record)
     number = low >> big.bits
     while True:
-        seek(&big.slices, number, &place)
-        slice = <Slice*> entry_at(&big.slices, &place)
+        seek(&big.slices, number, &position)
+        slice = <Slice*> entry_at(&big.slices, &position)
         if slice == NULL or slice.number > high >> big.bits:
             break
         number = <uint64_t> slice.number
@@ -490,12 +490,12 @@ cdef bint find_element(const char* record, uint64_t index, Item* item) noexcept 
             if index >> PAGE_BITS < slice.first or index >> PAGE_BITS >= <uint64_t> slice.first + slice.pages:
                 return False
             memory = _pages(slice)[(index >> PAGE_BITS) - slice.first]
-            index &= PAGE_PLACES - 1
+            index &= PAGE_POSITIONS - 1
     if memory == NULL:
         return False
     cells = cells_at(memory)
     nth = cells_before(&cells, index)
-    if nth == cells.run.count or place_at(&cells, nth) != index:
+    if nth == cells.run.count or position_at(&cells, nth) != index:
         return False
     read_nth(&cells, nth, item)
     return True
@@ -516,7 +516,7 @@ cdef uint64_t array_length(const char* record) noexcept nogil:
             memory = _pages(slice)[slice.pages - 1]
             base += <uint64_t> (slice.first + slice.pages - 1) << PAGE_BITS
     cells = cells_at(memory)
-    return base + place_at(&cells, cells.run.count - 1) + 1
+    return base + position_at(&cells, cells.run.count - 1) + 1
 
 
 # Walks
@@ -537,11 +537,11 @@ cdef void _open_big(Walk* walk, const BigArray* big, uint64_t start, uint64_t st
 cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
     """The first cells that may hold an element at or after `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
-    cdef Place place
+    cdef Place position
     cdef Slice* slice
-    seek(&big.slices, index >> big.bits, &place)
+    seek(&big.slices, index >> big.bits, &position)
     while True:
-        slice = <Slice*> entry_at(&big.slices, &place)
+        slice = <Slice*> entry_at(&big.slices, &position)
         if slice == NULL:
             return NULL
         first = <uint64_t> slice.number << big.bits
@@ -552,23 +552,23 @@ cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base
         while page < <uint64_t> slice.first + slice.pages:
             if _pages(slice)[page - slice.first] != NULL:
                 base[0] = first + (page << PAGE_BITS)
-                end[0] = base[0] + PAGE_PLACES - 1
+                end[0] = base[0] + PAGE_POSITIONS - 1
                 return _pages(slice)[page - slice.first]
             page += 1
-        move_on(&big.slices, &place)
+        move_on(&big.slices, &position)
 
 
 cdef const char* _cells_up_to(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
     """The last cells that may hold an element at or before `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
-    cdef Place place
+    cdef Place position
     cdef Slice* slice
-    seek(&big.slices, index >> big.bits, &place)
-    slice = <Slice*> entry_at(&big.slices, &place)
-    if (slice == NULL or slice.number > index >> big.bits) and not move_back(&big.slices, &place):
+    seek(&big.slices, index >> big.bits, &position)
+    slice = <Slice*> entry_at(&big.slices, &position)
+    if (slice == NULL or slice.number > index >> big.bits) and not move_back(&big.slices, &position):
         return NULL
     while True:
-        slice = <Slice*> entry_at(&big.slices, &place)
+        slice = <Slice*> entry_at(&big.slices, &position)
         first = <uint64_t> slice.number << big.bits
         if not slice.pages:
             base[0], end[0] = first, first + (<uint64_t> 1 << big.bits) - 1
@@ -577,12 +577,12 @@ cdef const char* _cells_up_to(const BigArray* big, uint64_t index, uint64_t* bas
         while page >= slice.first:
             if _pages(slice)[page - slice.first] != NULL:
                 base[0] = first + (page << PAGE_BITS)
-                end[0] = base[0] + PAGE_PLACES - 1
+                end[0] = base[0] + PAGE_POSITIONS - 1
                 return _pages(slice)[page - slice.first]
             if not page:
                 break
             page -= 1
-        if not move_back(&big.slices, &place):
+        if not move_back(&big.slices, &position):
             return NULL
 
 
@@ -639,23 +639,23 @@ cdef size_t _length(const char* record) noexcept nogil:
 
 cdef size_t _cells_bytes(const char* memory) noexcept nogil:
     cdef Cells cells = _cells_in(memory)
-    return 0 if memory == NULL else block_bytes(_room_for(cells.bytes)) + far_bytes(&cells)
+    return 0 if memory == NULL else block_bytes(_capacity_for(cells.bytes)) + far_bytes(&cells)
 
 
 cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
     cdef const BigArray* big = <const BigArray*> value
     cdef size_t total = 0, seen = 0, page
     cdef Slice* slice
-    cdef Place place
-    to_first(&place)
+    cdef Place position
+    to_first(&position)
     while seen < big.slices.count and (seen < samples or not samples):
-        slice = <Slice*> entry_at(&big.slices, &place)
+        slice = <Slice*> entry_at(&big.slices, &position)
         if not slice.pages:
             total += _cells_bytes(slice.memory)
         for page in range(slice.pages):
             total += sizeof(char*) + _cells_bytes(_pages(slice)[page])
         seen += 1
-        move_on(&big.slices, &place)
+        move_on(&big.slices, &position)
     if seen:
         total = <size_t> (<double> total / seen * big.slices.count)
     return sizeof(BigArray) + total + order_bytes(&big.slices)
@@ -667,7 +667,7 @@ cdef char* _copied(const char* memory) noexcept nogil:
     if memory == NULL:
         return NULL
     size = cells_at(memory).bytes
-    other = take_block(_room_for(size))
+    other = take_block(_capacity_for(size))
     memcpy(other, memory, size)
     copy_far(other)
     return other
@@ -679,13 +679,13 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef char** pages
     cdef size_t page
     cdef Slice* slice
-    cdef Place place
+    cdef Place position
     other[0] = big[0]
     other.head.owners = 1
     copy_order(&big.slices, &other.slices)
-    to_first(&place)
-    while place.chunk < other.slices.size:
-        slice = <Slice*> entry_at(&other.slices, &place)
+    to_first(&position)
+    while position.chunk < other.slices.size:
+        slice = <Slice*> entry_at(&other.slices, &position)
         if slice.pages:
             pages = <char**> take_block(slice.pages * sizeof(char*))
             for page in range(slice.pages):
@@ -693,7 +693,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
             slice.memory = <char*> pages
         else:
             slice.memory = _copied(slice.memory)
-        move_on(&other.slices, &place)
+        move_on(&other.slices, &position)
     return &other.head
 
 

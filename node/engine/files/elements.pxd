@@ -4,7 +4,7 @@ from libc.stdint cimport uint64_t
 
 from node.engine.files.listpacks cimport Text, next_entry
 from node.engine.buffer cimport Buffer
-from node.engine.files.reading cimport Input, read_string, refuse
+from node.engine.files.reading cimport Input, read_string, reply_error
 
 cdef enum:
     # Encodings
@@ -28,23 +28,23 @@ cdef struct Elements:
 cdef uint64_t NOT_TOLD
 
 
-cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* room) noexcept nogil
+cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* capacity) noexcept nogil
 cdef void rewind(Elements* elements) noexcept nogil
 cdef bint are_whole(Input* data, uint64_t count, int strings, size_t size) noexcept nogil
 cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogil
 
 
-cdef inline bint next_element(Elements* elements, Input* data, Buffer* room, Text* text) noexcept nogil:
-    """Reads the next string, decompressed into `room` if needed. False at the end or on error (`data`)."""
+cdef inline bint next_element(Elements* elements, Input* data, Buffer* capacity, Text* text) noexcept nogil:
+    """Reads the next string, decompressed into `capacity` if needed. False at the end or on error (`data`)."""
     if elements.form == ONE_BY_ONE:
         if elements.number == elements.count:
             return False
         elements.number += 1
-        return read_string(data, room, text)
+        return read_string(data, capacity, text)
     if elements.form == LISTPACK and elements.at < elements.end and elements.number != elements.count:
         elements.number += 1
         elements.at = next_entry(elements.at, elements.end, text)
-        return elements.at != NULL or refuse(data, b"a corrupt listpack entry")
+        return elements.at != NULL or reply_error(data, b"a corrupt listpack entry")
     return next_packed(elements, data, text)
 
 

@@ -21,7 +21,7 @@ from libc.string cimport memcpy, memset
 from node.engine.files.listpacks cimport HEADER_BYTES, is_listpack
 from node.engine.buffer cimport reserve
 from node.engine.files.reading cimport (
-    big_endian, has, read_length, refuse_empty, signed_at, skip_bytes, skip_strings, unsigned_at,
+    big_endian, has, read_length, reject_empty, signed_at, skip_bytes, skip_strings, unsigned_at,
 )
 from node.engine.numbers cimport write_integer
 from node.engine.table cimport hash_of
@@ -35,7 +35,7 @@ cdef enum:
 NOT_TOLD = <uint64_t> -1
 
 
-cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* room) noexcept nogil:
+cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* capacity) noexcept nogil:
     """Starts reading a collection with `width` strings per element. An empty collection is refused."""
     cdef Text text
     elements.form, elements.number, elements.before = form, 0, 0
@@ -45,16 +45,16 @@ cdef bint open_elements(Elements* elements, Input* data, int form, int width, Bu
         if not has(data, elements.count):  # each takes at least a byte
             return False
         elements.count *= width
-        return True if elements.count else refuse_empty(data)
-    if not read_string(data, room, &text):
+        return True if elements.count else reject_empty(data)
+    if not read_string(data, capacity, &text):
         return False
     elements.start, elements.end = text.start, text.start + text.size - 1
     if not _is_framed(elements, text.size):
-        return refuse(data, b"a packed collection with a wrong length or end marker")
+        return reply_error(data, b"a packed collection with a wrong length or end marker")
     rewind(elements)
     if elements.at == elements.end and elements.count in (0, NOT_TOLD):
-        return refuse_empty(data)
-    return not elements.count % width or elements.count == NOT_TOLD or refuse(data, b"an incomplete element")
+        return reject_empty(data)
+    return not elements.count % width or elements.count == NOT_TOLD or reply_error(data, b"an incomplete element")
 
 
 cdef bint _is_framed(Elements* elements, size_t size) noexcept nogil:
@@ -107,16 +107,16 @@ cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogi
     if elements.at < elements.end and elements.number != elements.count:
         elements.number += 1
         if elements.form == ZIPLIST:
-            return _next_in_ziplist(elements, text) or refuse(data, b"a corrupt ziplist entry")
-        return _next_in_zipmap(elements, text) or refuse(data, b"a corrupt zipmap pair")
+            return _next_in_ziplist(elements, text) or reply_error(data, b"a corrupt ziplist entry")
+        return _next_in_zipmap(elements, text) or reply_error(data, b"a corrupt zipmap pair")
     if elements.at < elements.end or elements.count not in (elements.number, NOT_TOLD):
-        refuse(data, b"a packed collection with a wrong entry count")
+        reply_error(data, b"a packed collection with a wrong entry count")
     elif elements.form == ZIPMAP and elements.number & 1:
-        refuse(data, b"a zipmap with an incomplete pair")
+        reply_error(data, b"a zipmap with an incomplete pair")
     elif elements.form == ZIPLIST and unsigned_at(<const unsigned char*> elements.start + 4, 4) != (
         <uint64_t> (elements.end - elements.start) - elements.before
     ):
-        refuse(data, b"a ziplist with a wrong tail offset")
+        reply_error(data, b"a ziplist with a wrong tail offset")
     return False
 
 
@@ -183,10 +183,10 @@ cdef bint _next_in_zipmap(Elements* elements, Text* text) noexcept nogil:
 cdef uint64_t _factor = hash_of("elements", 8) | 1  # unpredictable, so nobody can choose colliding elements
 
 
-cdef inline uint64_t _word(const char* at) noexcept nogil:
-    cdef uint64_t word
-    memcpy(&word, at, 8)
-    return word
+cdef inline uint64_t _arg(const char* at) noexcept nogil:
+    cdef uint64_t arg
+    memcpy(&arg, at, 8)
+    return arg
 
 
 cdef uint64_t _mixed(const char* text, size_t size) noexcept nogil:
@@ -194,11 +194,11 @@ cdef uint64_t _mixed(const char* text, size_t size) noexcept nogil:
     cdef uint64_t mixed = size, last = 0
     cdef size_t at = 0
     while at + 8 < size:
-        mixed = (mixed ^ _word(text + at)) * _factor
+        mixed = (mixed ^ _arg(text + at)) * _factor
         mixed ^= mixed >> 32
         at += 8
     if size >= 8:
-        last = _word(text + size - 8)
+        last = _arg(text + size - 8)
     else:
         for at in range(size):
             last = last << 8 | <unsigned char> text[at]
@@ -208,12 +208,12 @@ cdef uint64_t _mixed(const char* text, size_t size) noexcept nogil:
 
 cdef void expect_elements(Buffer* seen, size_t count) noexcept nogil:
     """Resets `seen`, and sizes it for up to `count` elements."""
-    cdef size_t room = 8 * sizeof(uint64_t)
-    while room < 2 * count * sizeof(uint64_t):
-        room *= 2
+    cdef size_t capacity = 8 * sizeof(uint64_t)
+    while capacity < 2 * count * sizeof(uint64_t):
+        capacity *= 2
     seen.size = 0
-    memset(reserve(seen, room), 0, room)
-    seen.size = room
+    memset(reserve(seen, capacity), 0, capacity)
+    seen.size = capacity
 
 
 cdef bint is_new(Buffer* seen, const char* text, size_t size) noexcept nogil:

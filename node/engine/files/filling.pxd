@@ -25,7 +25,7 @@ cdef inline void begin_filling(Filling* filling, Table* table) noexcept nogil:
     filling.table, filling.given, filling.placed, filling.has_twice = table, 0, 0, False
 
 
-cdef inline void _place_next(Filling* filling) noexcept nogil:
+cdef inline void _position_next(Filling* filling) noexcept nogil:
     cdef char* record = filling.records[filling.placed % WAITING]
     cdef uint64_t hashed = filling.hashes[filling.placed % WAITING]
     filling.placed += 1
@@ -42,7 +42,7 @@ cdef inline void fill_in(Filling* filling, char* record) noexcept nogil:
     cdef Bucket* bucket = bucket_of(filling.table, hashed)
     prefetch(&bucket.entries[place_of(hashed, bucket.capacity)])
     if filling.given - filling.placed == WAITING:
-        _place_next(filling)
+        _position_next(filling)
     filling.records[filling.given % WAITING], filling.hashes[filling.given % WAITING] = record, hashed
     filling.given += 1
 
@@ -50,5 +50,5 @@ cdef inline void fill_in(Filling* filling, char* record) noexcept nogil:
 cdef inline bint end_filling(Filling* filling) noexcept nogil:
     """Inserts the queued records; False if any key was duplicated."""
     while filling.placed < filling.given:
-        _place_next(filling)
+        _position_next(filling)
     return not filling.has_twice

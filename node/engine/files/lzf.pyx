@@ -22,18 +22,18 @@ cdef enum:
     GAIN_MIN = 4
     PATIENCE_BITS = 4  # positions without a match before the stride grows by one
     PATIENCE_MAX = 1024  # then the stride is 1 again
-    PLACES_BITS = 13
+    POSITIONS_BITS = 13
     STRIDE = 16  # copying this many bytes is as fast as copying one
 
-cdef uint32_t[1 << PLACES_BITS] _seen
+cdef uint32_t[1 << POSITIONS_BITS] _seen
 cdef uint64_t _passed = DISTANCE_MAX + 1  # position of the next string, out of reach of all earlier ones
 
 
 cdef inline uint32_t _three(const unsigned char* at) noexcept nogil:
     """The three bytes at `at`. Also reads a fourth."""
-    cdef uint32_t word
-    memcpy(&word, at, 4)
-    return word & 0xFFFFFF
+    cdef uint32_t arg
+    memcpy(&arg, at, 4)
+    return arg & 0xFFFFFF
 
 
 cdef inline size_t _common_length(const unsigned char* first, const unsigned char* second, size_t most) noexcept nogil:
@@ -50,9 +50,9 @@ cdef inline size_t _common_length(const unsigned char* first, const unsigned cha
     return size
 
 
-cdef inline void _copy(unsigned char* out, const unsigned char* source, size_t count, size_t readable, size_t room) noexcept nogil:
-    """Copies `count` bytes, or more if `readable` and `room` allow it."""
-    if count <= STRIDE <= readable and STRIDE <= room:
+cdef inline void _copy(unsigned char* out, const unsigned char* source, size_t count, size_t readable, size_t capacity) noexcept nogil:
+    """Copies `count` bytes, or more if `readable` and `capacity` allow it."""
+    if count <= STRIDE <= readable and STRIDE <= capacity:
         memcpy(out, source, STRIDE)
     else:
         memcpy(out, source, count)
@@ -97,9 +97,9 @@ cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noe
     """
     cdef unsigned char* start = out
     cdef unsigned char* limit
-    cdef size_t at = 0, literals = 0, patience = 1 << PATIENCE_BITS, distance, copied, place
+    cdef size_t at = 0, literals = 0, patience = 1 << PATIENCE_BITS, distance, copied, position
     cdef uint64_t base
-    cdef uint32_t word
+    cdef uint32_t arg
     global _passed
     if size < MIN_LENGTH:
         return 0
@@ -110,11 +110,11 @@ cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noe
     _passed += size + DISTANCE_MAX
     limit = out + size - GAIN_MIN
     while at + COPY_MIN < size:
-        word = _three(data + at)
-        place = <uint32_t> (word * <uint32_t> 2654435761) >> (32 - PLACES_BITS)
-        distance = base + at - _seen[place]
-        _seen[place] = <uint32_t> (base + at)
-        if distance > DISTANCE_MAX or _three(data + at - distance) != word:
+        arg = _three(data + at)
+        position = <uint32_t> (arg * <uint32_t> 2654435761) >> (32 - POSITIONS_BITS)
+        distance = base + at - _seen[position]
+        _seen[position] = <uint32_t> (base + at)
+        if distance > DISTANCE_MAX or _three(data + at - distance) != arg:
             at += patience >> PATIENCE_BITS
             patience = patience + 1 if patience < PATIENCE_MAX else 1 << PATIENCE_BITS
             continue

@@ -19,13 +19,13 @@ cdef struct Input:
 cdef const char* EMPTY  # the error for an empty collection; in a file, its key is skipped
 
 
-cdef inline bint refuse(Input* data, const char* wrong) noexcept nogil:
+cdef inline bint reply_error(Input* data, const char* wrong) noexcept nogil:
     data.wrong = wrong
     return False
 
 
-cdef inline bint refuse_empty(Input* data) noexcept nogil:
-    return refuse(data, EMPTY)
+cdef inline bint reject_empty(Input* data) noexcept nogil:
+    return reply_error(data, EMPTY)
 
 
 cdef inline bint has(Input* data, uint64_t count) noexcept nogil:
@@ -66,7 +66,7 @@ cdef inline bint read_time(Input* data, int64_t* time_ms) noexcept nogil:
 
 
 cdef bint read_length(Input* data, uint64_t* length) noexcept nogil
-cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil
+cdef bint read_string(Input* data, Buffer* capacity, Text* text) noexcept nogil
 cdef bint skip_bytes(Input* data, uint64_t count, uint64_t each) noexcept nogil
 cdef bint skip_lengths(Input* data, uint64_t count) noexcept nogil
 cdef bint skip_strings(Input* data, uint64_t count) noexcept nogil

@@ -33,7 +33,7 @@ cdef bint read_length(Input* data, uint64_t* length) noexcept nogil:
     if data.at[0] >= 0x40:
         width = 1 if data.at[0] < 0x80 else 4 if data.at[0] == LENGTH_32 else 8 if data.at[0] == LENGTH_64 else 0
         if not width:
-            return refuse(data, b"an invalid length encoding")
+            return reply_error(data, b"an invalid length encoding")
         if not has(data, 1 + width):
             return False
         length[0] = (length[0] << 8 if width == 1 else 0) | big_endian(data.at + 1, width)
@@ -41,8 +41,8 @@ cdef bint read_length(Input* data, uint64_t* length) noexcept nogil:
     return True
 
 
-cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil:
-    """Reads a string in any encoding. The result points into the data, `text`, or `room` if decompressed."""
+cdef bint read_string(Input* data, Buffer* capacity, Text* text) noexcept nogil:
+    """Reads a string in any encoding. The result points into the data, `text`, or `capacity` if decompressed."""
     cdef uint64_t size, packed
     cdef int width
     if not has(data, 1):
@@ -59,21 +59,21 @@ cdef bint read_string(Input* data, Buffer* room, Text* text) noexcept nogil:
         if not read_length(data, &packed) or not read_length(data, &size):
             return False
         if packed > STRING_BYTES_MAX or size > packed * EXPANSION_MAX:
-            return refuse(data, b"compressed data with an impossible length")
+            return reply_error(data, b"compressed data with an impossible length")
         if not has(data, packed):
             return False
         if size > LARGE_BYTES and not _has_memory(size):
-            return refuse(data, _NO_MEMORY)
-        room.size = 0
-        if not unpack(data.at, packed, <unsigned char*> reserve(room, size + 1), size):
-            return refuse(data, b"corrupt LZF data")
-        text.start, text.size = room.start, size
+            return reply_error(data, _NO_MEMORY)
+        capacity.size = 0
+        if not unpack(data.at, packed, <unsigned char*> reserve(capacity, size + 1), size):
+            return reply_error(data, b"corrupt LZF data")
+        text.start, text.size = capacity.start, size
         data.at += packed
         return True
     if not read_length(data, &size):
         return False
     if size > STRING_BYTES_MAX:
-        return refuse(data, b"a string that is too long")
+        return reply_error(data, b"a string that is too long")
     if not has(data, size):
         return False
     text.start, text.size = <const char*> data.at, size

@@ -9,9 +9,9 @@ Source: the pages of these commands; t_hash.c of Redis 7.2 for the order of chec
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 from libc.string cimport memcpy, memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.counts cimport signed_count
-from node.engine.hashes.common cimport create_hash, drop_if_empty, find_hash, note_deadlines, read_hash, retell_deadline
+from node.engine.hashes.common cimport create_hash, drop_if_empty, find_hash, note_expiries, read_hash, rewrite_expiry
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, big_hash, due_count, find_field, find_name, hash_length, make_big,
     next_deadline, next_field, open_cursor, remove_field, set_field,
@@ -21,8 +21,8 @@ from node.engine.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_lo
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.random cimport below
-from node.engine.records cimport TIMED, deadline_of, is_big, key_bytes, key_of, value_bytes, value_of
-from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request
+from node.engine.records cimport TIMED, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of
+from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
 from node.engine.table cimport Table, random_record
 
@@ -53,40 +53,40 @@ cdef enum:
 cdef int _set(Request request, const char* wrong_count) noexcept nogil:
     """Stores the request's fields and values; returns how many are new, or REFUSED."""
     cdef Key key
-    cdef int word, added = 0, pairs = request.count // 2 - 1, found
+    cdef int arg, added = 0, pairs = request.argc // 2 - 1, found
     cdef size_t longest = 0
     cdef int64_t due_ms
-    if request.count & 1:
-        request.refuse(wrong_count)
-        return REFUSED
+    if request.argc & 1:
+        request.reply_error(wrong_count)
+        return FAILED
     found = find_hash(request, &key, 1)
-    if found == REFUSED:
-        return REFUSED
+    if found == FAILED:
+        return FAILED
     if found == MISSING:
         if _create_small(request, &key):
             _changed(request, &key)
             return pairs
-        for word in range(2, request.count):
-            longest = max(longest, request.sizes[word])
+        for arg in range(2, request.argc):
+            longest = max(longest, request.sizes[arg])
         create_hash(request, &key, longest, pairs)
     elif pairs > request.db.small.hash_entries and not is_big(key.record):
         make_big(&key)  # more fields are coming than a small hash may hold
     due_ms = next_deadline(key.record)
-    for word in range(2, request.count, 2):
+    for arg in range(2, request.argc, 2):
         added += set_field(
-            &key, &request.db.small, request.words[word], request.sizes[word], request.words[word + 1],
-            request.sizes[word + 1], False
+            &key, &request.db.small, request.argv[arg], request.sizes[arg], request.argv[arg + 1],
+            request.sizes[arg + 1], False
         )
-    note_deadlines(request, &key, due_ms)
+    note_expiries(request, &key, due_ms)
     _changed(request, &key)
     return added
 
 
 cdef inline void _changed(Request request, Key* key) noexcept nogil:
-    cdef int word
+    cdef int arg
     if request.notes_parts:
-        for word in range(2, request.count, 2):
-            request.note_part(word)
+        for arg in range(2, request.argc, 2):
+            request.note_part(arg)
     request.changed(key, c"h", b"hset")
 
 
@@ -94,20 +94,20 @@ cdef bint _create_small(Request request, Key* key) noexcept nogil:
     """Builds a new hash of few fields in one go; False, with nothing done, if that is not possible."""
     cdef char[FEW_BYTES] value
     cdef char* end = value + COUNT_BYTES
-    cdef size_t place, size, text_size
-    cdef int word
-    cdef uint32_t count = request.count // 2 - 1
+    cdef size_t position, size, text_size
+    cdef int arg
+    cdef uint32_t count = request.argc // 2 - 1
     if count > min(<int64_t> FEW, request.db.small.hash_entries):
         return False
-    for word in range(2, request.count, 2):
-        size, text_size = request.sizes[word], request.sizes[word + 1]
+    for arg in range(2, request.argc, 2):
+        size, text_size = request.sizes[arg], request.sizes[arg + 1]
         if <int64_t> max(size, text_size) > request.db.small.hash_value:
             return False
         if item_bytes(size) + item_bytes(text_size) > <size_t> (value + FEW_BYTES - end):
             return False
-        if find_name(value + COUNT_BYTES, end, request.words[word], size, &place) != NULL:
+        if find_name(value + COUNT_BYTES, end, request.argv[arg], size, &position) != NULL:
             return False  # a duplicate field
-        end = write_item(write_item(end, request.words[word], size), request.words[word + 1], text_size)
+        end = write_item(write_item(end, request.argv[arg], size), request.argv[arg + 1], text_size)
     memcpy(value, &count, COUNT_BYTES)
     request.put(key, SMALL_HASH, value, end - value)
     return True
@@ -115,11 +115,11 @@ cdef bint _create_small(Request request, Key* key) noexcept nogil:
 
 cdef int hset(Request request) noexcept nogil:
     cdef int added = _set(request, b"ERR wrong number of arguments for 'hset' command")
-    return 0 if added == REFUSED else request.reply_integer(added)
+    return 0 if added == FAILED else request.reply_integer(added)
 
 
 cdef int hmset(Request request) noexcept nogil:
-    if _set(request, b"ERR wrong number of arguments for 'hmset' command") == REFUSED:
+    if _set(request, b"ERR wrong number of arguments for 'hmset' command") == FAILED:
         return 0
     return request.reply(b"+OK\r\n", 5)
 
@@ -128,7 +128,7 @@ cdef void _store(Request request, Key* key, const char* text, size_t size) noexc
     """Sets the value of the field in argument 2, keeping its deadline."""
     if key.record == NULL:
         create_hash(request, key, max(size, request.sizes[2]), 1)
-    set_field(key, &request.db.small, request.words[2], request.sizes[2], text, size, True)
+    set_field(key, &request.db.small, request.argv[2], request.sizes[2], text, size, True)
     if request.notes_parts:
         request.note_part(2)
 
@@ -137,30 +137,30 @@ cdef int hsetnx(Request request) noexcept nogil:
     cdef Key key
     cdef Field field
     cdef int found = find_hash(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    if found and find_field(key.record, request.words[2], request.sizes[2], &field):
+    if found and find_field(key.record, request.argv[2], request.sizes[2], &field):
         return request.reply_integer(0)
-    _store(request, &key, request.words[3], request.sizes[3])
+    _store(request, &key, request.argv[3], request.sizes[3])
     request.changed(&key, c"h", b"hset")
     return request.reply_integer(1)
 
 
 cdef int hdel(Request request) noexcept nogil:
     cdef Key key
-    cdef int word, removed = 0, found = find_hash(request, &key, 1)
+    cdef int arg, removed = 0, found = find_hash(request, &key, 1)
     cdef int64_t due_ms
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found:
         due_ms = next_deadline(key.record)
-        for word in range(2, request.count):
-            if remove_field(&key, request.words[word], request.sizes[word]):
+        for arg in range(2, request.argc):
+            if remove_field(&key, request.argv[arg], request.sizes[arg]):
                 removed += 1
                 if request.notes_parts:
-                    request.note_part(word)
+                    request.note_part(arg)
         if removed:
-            note_deadlines(request, &key, due_ms)
+            note_expiries(request, &key, due_ms)
             request.changed(&key, c"h", b"hdel")
             drop_if_empty(request, &key)
     return request.reply_integer(removed)
@@ -178,13 +178,13 @@ cdef int hincrby(Request request) noexcept nogil:
     if not request.integer(3, &more):
         return 0
     found = find_hash(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    if found and find_field(key.record, request.words[2], request.sizes[2], &field):
+    if found and find_field(key.record, request.argv[2], request.sizes[2], &field):
         if not parse_integer(field.text, field.size, &number):
-            return request.refuse(b"ERR hash value is not an integer")
+            return request.reply_error(b"ERR hash value is not an integer")
     if (number > INT64_MAX - more) if more > 0 else (number < INT64_MIN - more):
-        return request.refuse(b"ERR increment or decrement would overflow")
+        return request.reply_error(b"ERR increment or decrement would overflow")
     number += more
     _store(request, &key, total, write_integer(total, number))
     request.changed(&key, c"h", b"hincrby")
@@ -197,41 +197,41 @@ cdef int hincrbyfloat(Request request) noexcept nogil:
     cdef long double more, number = 0
     cdef char[LONG_DOUBLE_BYTES_MAX] total
     cdef int found, size
-    if not parse_long_double(request.words[3], request.sizes[3], &more):
-        return request.refuse(b"ERR value is not a valid float")
+    if not parse_long_double(request.argv[3], request.sizes[3], &more):
+        return request.reply_error(b"ERR value is not a valid float")
     if not is_finite(more):
-        return request.refuse(b"ERR value is NaN or Infinity")
+        return request.reply_error(b"ERR value is NaN or Infinity")
     found = find_hash(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     field.deadline_ms = 0
-    if found and find_field(key.record, request.words[2], request.sizes[2], &field):
+    if found and find_field(key.record, request.argv[2], request.sizes[2], &field):
         if not parse_long_double(field.text, field.size, &number):
-            return request.refuse(b"ERR hash value is not a float")
+            return request.reply_error(b"ERR hash value is not a float")
     number += more
     if not is_finite(number):
-        return request.refuse(b"ERR increment would produce NaN or Infinity")
+        return request.reply_error(b"ERR increment would produce NaN or Infinity")
     size = write_long_double(total, number)
     _store(request, &key, total, size)
     request.changed(&key, c"h", b"hincrbyfloat")
-    request.retell(4)
-    request.retell_word(b"HSET", 4)
-    request.retell_word(key.name, key.size)
-    request.retell_word(request.words[2], request.sizes[2])
-    request.retell_word(total, size)
+    request.rewrite(4)
+    request.rewrite_arg(b"HSET", 4)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(request.argv[2], request.sizes[2])
+    request.rewrite_arg(total, size)
     if field.deadline_ms:  # HSET clears the deadline, so restore it
-        retell_deadline(request, &key, field.deadline_ms, 1)
-        request.retell_word(request.words[2], request.sizes[2])
+        rewrite_expiry(request, &key, field.deadline_ms, 1)
+        request.rewrite_arg(request.argv[2], request.sizes[2])
     return request.reply_bulk(total, size)
 
 
 # Reading
 
 
-cdef inline bint _get(Request request, const Key* key, int word, int64_t hidden_ms, Field* field) noexcept nogil:
-    """Looks up the field in argument `word`; False if it is missing or hidden."""
+cdef inline bint _get(Request request, const Key* key, int arg, int64_t hidden_ms, Field* field) noexcept nogil:
+    """Looks up the field in argument `arg`; False if it is missing or hidden."""
     return (
-        key.record != NULL and find_field(key.record, request.words[word], request.sizes[word], field)
+        key.record != NULL and find_field(key.record, request.argv[arg], request.sizes[arg], field)
         and not 0 < field.deadline_ms <= hidden_ms
     )
 
@@ -240,7 +240,7 @@ cdef int hget(Request request) noexcept nogil:
     cdef Key key
     cdef Field field
     cdef int64_t hidden_ms
-    if read_hash(request, &key, 1, &hidden_ms) == REFUSED:
+    if read_hash(request, &key, 1, &hidden_ms) == FAILED:
         return 0
     if not _get(request, &key, 2, hidden_ms, &field):
         return request.reply_null()
@@ -251,12 +251,12 @@ cdef int hmget(Request request) noexcept nogil:
     cdef Key key
     cdef Field field
     cdef int64_t hidden_ms
-    cdef int word
-    if read_hash(request, &key, 1, &hidden_ms) == REFUSED:
+    cdef int arg
+    if read_hash(request, &key, 1, &hidden_ms) == FAILED:
         return 0
-    request.reply_length(c"*", request.count - 2)
-    for word in range(2, request.count):
-        if _get(request, &key, word, hidden_ms, &field):
+    request.reply_length(c"*", request.argc - 2)
+    for arg in range(2, request.argc):
+        if _get(request, &key, arg, hidden_ms, &field):
             request.reply_bulk(field.text, field.size)
         else:
             request.reply_null()
@@ -267,7 +267,7 @@ cdef int hexists(Request request) noexcept nogil:
     cdef Key key
     cdef Field field
     cdef int64_t hidden_ms
-    if read_hash(request, &key, 1, &hidden_ms) == REFUSED:
+    if read_hash(request, &key, 1, &hidden_ms) == FAILED:
         return 0
     return request.reply_integer(_get(request, &key, 2, hidden_ms, &field))
 
@@ -276,7 +276,7 @@ cdef int hstrlen(Request request) noexcept nogil:
     cdef Key key
     cdef Field field
     cdef int64_t hidden_ms
-    if read_hash(request, &key, 1, &hidden_ms) == REFUSED:
+    if read_hash(request, &key, 1, &hidden_ms) == FAILED:
         return 0
     return request.reply_integer(<int64_t> field.size if _get(request, &key, 2, hidden_ms, &field) else 0)
 
@@ -291,7 +291,7 @@ cdef inline Py_ssize_t _live_count(const Key* key, int64_t hidden_ms) noexcept n
 cdef int hlen(Request request) noexcept nogil:
     cdef Key key
     cdef int64_t hidden_ms
-    if read_hash(request, &key, 1, &hidden_ms) == REFUSED:
+    if read_hash(request, &key, 1, &hidden_ms) == FAILED:
         return 0
     return request.reply_integer(_live_count(&key, hidden_ms))
 
@@ -318,7 +318,7 @@ cdef void _reply_fields(Request request, const Key* key, int64_t hidden_ms, int 
 cdef int _reply_all(Request request, int form) noexcept nogil:
     cdef Key key
     cdef int64_t hidden_ms
-    if read_hash(request, &key, 1, &hidden_ms) != REFUSED:
+    if read_hash(request, &key, 1, &hidden_ms) != FAILED:
         if form == BOTH and request.version > 2:
             request.reply_length(c"%", _live_count(&key, hidden_ms))
         else:
@@ -347,7 +347,7 @@ cdef int hscan(Request request) noexcept nogil:
     cdef Records found
     cdef const char* record
     cdef const Table* table = NULL
-    cdef size_t place, replied = 0, at
+    cdef size_t position, replied = 0, at
     cdef int64_t hidden_ms
     cdef int there, form
     if not read_cursor(request, 2, &scan):
@@ -358,10 +358,10 @@ cdef int hscan(Request request) noexcept nogil:
     if not begin_scan(request, there, table, b"novalues", &scan, &found):
         return 0
     form = NAMES if scan.no_values else BOTH
-    place = request.out_bytes
+    position = request.out_bytes
     for at in range(found.size):
         record = found.records[at]
-        if record[0] & TIMED and deadline_of(record) <= hidden_ms:
+        if record[0] & TIMED and expiry_of(record) <= hidden_ms:
             continue
         field.name, field.name_size = key_of(record), key_bytes(record)
         field.text, field.size = value_of(record), value_bytes(record)
@@ -375,7 +375,7 @@ cdef int hscan(Request request) noexcept nogil:
             if is_wanted(request, &scan, field.name, field.name_size):
                 _reply_field(request, &field, form)
                 replied += 1
-    request.put_head(place, c"*", replied * (2 if form == BOTH else 1))
+    request.put_head(position, c"*", replied * (2 if form == BOTH else 1))
     return 0
 
 
@@ -385,19 +385,19 @@ cdef int hscan(Request request) noexcept nogil:
 cdef int hrandfield(Request request) noexcept nogil:
     cdef Key key
     cdef int64_t count = 1, hidden_ms, there
-    cdef bint with_values = request.count == 4 and request.is_word(3, b"withvalues")
+    cdef bint with_values = request.argc == 4 and request.arg_is(3, b"withvalues")
     cdef int form = NAMES
-    if request.count > 2:
+    if request.argc > 2:
         if not signed_count(request, 2, &count):
             return 0
-        if request.count > 3 and not with_values:
-            return request.refuse_syntax()
+        if request.argc > 3 and not with_values:
+            return request.reply_syntax_error()
         if with_values and not -INT64_MAX // 2 <= count <= INT64_MAX // 2:
-            return request.refuse(b"ERR value is out of range")
-    if read_hash(request, &key, 1, &hidden_ms) == REFUSED:
+            return request.reply_error(b"ERR value is out of range")
+    if read_hash(request, &key, 1, &hidden_ms) == FAILED:
         return 0
     there = _live_count(&key, hidden_ms)
-    if request.count == 2:
+    if request.argc == 2:
         if not there:
             return request.reply_null()
         _reply_any(request, &key, hidden_ms, there, 1, NAMES)
@@ -405,7 +405,7 @@ cdef int hrandfield(Request request) noexcept nogil:
     if not there or not count:
         return request.reply(b"*0\r\n", 4)
     if count < -REPEATS_MAX:
-        return request.refuse(b"ERR value is out of range")
+        return request.reply_error(b"ERR value is out of range")
     if with_values:
         form = BOTH if request.version == 2 else PAIRS
     request.reply_length(c"*", (-count if count < 0 else min(count, there)) * (2 if form == BOTH else 1))
@@ -435,7 +435,7 @@ cdef void _reply_any(Request request, const Key* key, int64_t hidden_ms, size_t 
     if is_big(key.record) and there > <size_t> hash_length(key.record) // HIDDEN_MAX:
         while count:
             record = random_record(&big_hash(key.record).table, &request.random)
-            if not (record[0] & TIMED and deadline_of(record) <= hidden_ms):
+            if not (record[0] & TIMED and expiry_of(record) <= hidden_ms):
                 _reply_record(request, record, form)
                 count -= 1
         return
@@ -468,18 +468,18 @@ cdef void _reply_sample(Request request, const Key* key, int64_t hidden_ms, size
 
 cdef void _reply_different(Request request, const Key* key, size_t count, int form) noexcept nogil:
     """Replies with `count` distinct fields, a small share of a big hash. Repeated draws are skipped."""
-    cdef size_t room = 8, at
+    cdef size_t capacity = 8, at
     cdef const char** drawn
     cdef const char* record
-    while room < 2 * count:
-        room *= 2
-    drawn = <const char**> allocate(room * sizeof(char*))
-    memset(drawn, 0, room * sizeof(char*))
+    while capacity < 2 * count:
+        capacity *= 2
+    drawn = <const char**> allocate(capacity * sizeof(char*))
+    memset(drawn, 0, capacity * sizeof(char*))
     while count:
         record = random_record(&big_hash(key.record).table, &request.random)
-        at = (<size_t> record >> 3) * <size_t> 0x9E3779B97F4A7C15 >> 20 & (room - 1)
+        at = (<size_t> record >> 3) * <size_t> 0x9E3779B97F4A7C15 >> 20 & (capacity - 1)
         while drawn[at] != NULL and drawn[at] != record:
-            at = (at + 1) & (room - 1)
+            at = (at + 1) & (capacity - 1)
         if drawn[at] == NULL:
             drawn[at] = record
             _reply_record(request, record, form)
@@ -493,65 +493,65 @@ ALL = {"arity": 2, "since": "2.0.0", "flags": READONLY, "keys": READS, "tips": [
 COUNTS = {"arity": 4, "flags": WRITE | DENYOOM | FAST, "keys": [key_at(1, RW | ACCESS | UPDATE)], "complexity": "O(1)", **OF_HASHES}
 
 compiled(
-    whole(hset), b"HSET", "Sets fields of a hash, creating the hash if needed; returns how many fields are new.",
+    engine_handler(hset), b"HSET", "Sets fields of a hash, creating the hash if needed; returns how many fields are new.",
     arity=-4, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
     complexity="O(N), N: fields given", **OF_HASHES,
 )
 compiled(
-    whole(hmset), b"HMSET", "Sets fields of a hash, creating the hash if needed.",
+    engine_handler(hmset), b"HMSET", "Sets fields of a hash, creating the hash if needed.",
     arity=-4, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
     complexity="O(N), N: fields given", deprecated_since="4.0.0", replaced_by="`HSET` with multiple field-value pairs",
     **OF_HASHES,
 )
 compiled(
-    whole(hsetnx), b"HSETNX", "Sets a field of a hash only when it does not exist.",
+    engine_handler(hsetnx), b"HSETNX", "Sets a field of a hash only when it does not exist.",
     arity=4, since="2.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hdel), b"HDEL", "Removes fields from a hash, and the key if the hash becomes empty; returns how many were removed.",
+    engine_handler(hdel), b"HDEL", "Removes fields from a hash, and the key if the hash becomes empty; returns how many were removed.",
     arity=-3, since="2.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(N), N: fields given",
     **OF_HASHES,
 )
 compiled(
-    whole(hincrby), b"HINCRBY", "Adds a number to the integer value of a field; a field that does not exist counts as 0.",
+    engine_handler(hincrby), b"HINCRBY", "Adds a number to the integer value of a field; a field that does not exist counts as 0.",
     since="2.0.0", **COUNTS,
 )
 compiled(
-    whole(hincrbyfloat), b"HINCRBYFLOAT",
+    engine_handler(hincrbyfloat), b"HINCRBYFLOAT",
     "Adds a number to the floating-point value of a field; a field that does not exist counts as 0.", since="2.6.0", **COUNTS,
 )
 compiled(
-    whole(hget), b"HGET", "Returns the value of a field of a hash.",
+    engine_handler(hget), b"HGET", "Returns the value of a field of a hash.",
     arity=3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hmget), b"HMGET", "Returns the values of fields of a hash; null for a missing field.",
+    engine_handler(hmget), b"HMGET", "Returns the values of fields of a hash; null for a missing field.",
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(N), N: fields given", **OF_HASHES,
 )
 compiled(
-    whole(hexists), b"HEXISTS", "Returns whether a hash has a field.",
+    engine_handler(hexists), b"HEXISTS", "Returns whether a hash has a field.",
     arity=3, since="2.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hlen), b"HLEN", "Returns how many fields a hash has.",
+    engine_handler(hlen), b"HLEN", "Returns how many fields a hash has.",
     arity=2, since="2.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hstrlen), b"HSTRLEN", "Returns the length in bytes of a field's value, or 0 if the field is missing.",
+    engine_handler(hstrlen), b"HSTRLEN", "Returns the length in bytes of a field's value, or 0 if the field is missing.",
     arity=3, since="3.2.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    whole(hgetall), b"HGETALL", "Returns all fields of a hash with their values.", complexity="O(N), N: fields of the hash", **ALL,
+    engine_handler(hgetall), b"HGETALL", "Returns all fields of a hash with their values.", complexity="O(N), N: fields of the hash", **ALL,
 )
-compiled(whole(hkeys), b"HKEYS", "Returns all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
-compiled(whole(hvals), b"HVALS", "Returns the values of all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
+compiled(engine_handler(hkeys), b"HKEYS", "Returns all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
+compiled(engine_handler(hvals), b"HVALS", "Returns the values of all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
 compiled(
-    whole(hscan), b"HSCAN", "Returns a batch of a hash's fields with their values, and the cursor for the next call.",
+    engine_handler(hscan), b"HSCAN", "Returns a batch of a hash's fields with their values, and the cursor for the next call.",
     arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",
     tips=["nondeterministic_output"], **OF_HASHES,
 )
 compiled(
-    whole(hrandfield), b"HRANDFIELD", "Returns random fields of a hash; they are distinct unless the count is negative.",
+    engine_handler(hrandfield), b"HRANDFIELD", "Returns random fields of a hash; they are distinct unless the count is negative.",
     arity=-2, since="6.2.0", flags=READONLY, keys=READS, complexity="O(N), N: fields returned",
     tips=["nondeterministic_output"], **OF_HASHES,
 )

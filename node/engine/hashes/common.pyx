@@ -14,7 +14,7 @@ For each hash with field deadlines, `db.field_deadlines` holds the earliest one,
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 
-from node.engine.keyspace.field_expiry cimport put_deadline, take_deadline
+from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
 from node.engine.hashes.value cimport COUNT_BYTES, SMALL_HASH, BigHash, hash_length, is_hash, new_hash
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport VALUE
@@ -26,43 +26,43 @@ cdef enum:
 cdef const char* NO_FIELDS = b"\0\0\0\0"
 
 
-cdef int read_hash(Request request, Key* key, int word, int64_t* hidden_ms) noexcept nogil:
-    """Looks up the hash in argument `word` for reading: FOUND, MISSING, or REFUSED for another type.
+cdef int read_hash(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
+    """Looks up the hash in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type.
 
     Fields that expire by `hidden_ms` are hidden from the command; 0: there are none.
     """
     hidden_ms[0] = 0
-    request.read(key, word)
-    return _live(request, key, word, hidden_ms)
+    request.read(key, arg)
+    return _live(request, key, arg, hidden_ms)
 
 
-cdef int find_hash(Request request, Key* key, int word) noexcept nogil:
+cdef int find_hash(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_hash`, for write commands: counts no hit or miss. The request's fields are never hidden."""
-    request.find(key, word)
-    return _live(request, key, word, NULL)
+    request.find(key, arg)
+    return _live(request, key, arg, NULL)
 
 
-cdef inline int _live(Request request, Key* key, int word, int64_t* hidden_ms) noexcept nogil:
+cdef inline int _live(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
     cdef int found = of_type(request, key, is_hash)
     if found == FOUND and 0 < next_deadline(key.record) <= request.now_ms:
-        return _expire(request, key, word, hidden_ms)
+        return _expire(request, key, arg, hidden_ms)
     return found
 
 
-cdef int _expire(Request request, Key* key, int word, int64_t* hidden_ms) noexcept nogil:
+cdef int _expire(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
     """Removes expired fields; returns MISSING if that removed the key too."""
     cdef int at
     with gil:
         named = ()
         if hidden_ms == NULL:
-            named = [PyBytes_FromStringAndSize(request.words[at], request.sizes[at]) for at in range(word + 1, request.count)]
+            named = [PyBytes_FromStringAndSize(request.argv[at], request.sizes[at]) for at in range(arg + 1, request.argc)]
         if request.db.expire_fields(
             PyBytes_FromStringAndSize(key.name, key.size), key.slot, request.now_ms, EXPIRED_AT_ONCE_MAX, named
         ):
             request.has_expired = True
         if hidden_ms != NULL:
             hidden_ms[0] = request.db.fields_ms(request.now_ms)
-    if not request.find(key, word):
+    if not request.find(key, arg):
         return MISSING
     if hidden_ms != NULL and not 0 < next_deadline(key.record) <= hidden_ms[0]:
         hidden_ms[0] = 0
@@ -85,21 +85,21 @@ cdef void drop_if_empty(Request request, Key* key) noexcept nogil:
         request.remove(key)
 
 
-cdef void note_deadline(Request request, Key* key, int64_t before_ms) noexcept nogil:
+cdef void note_expiry(Request request, Key* key, int64_t before_ms) noexcept nogil:
     """Updates the time at which background expiry visits the hash."""
     cdef int64_t due_ms = next_deadline(key.record)
     if due_ms and (not before_ms or due_ms < before_ms):
-        put_deadline(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
+        put_expiry(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
     elif not due_ms:
-        take_deadline(request.db.field_deadlines, key.name, key.size, key.hashed)
+        take_expiry(request.db.field_deadlines, key.name, key.size, key.hashed)
 
 
-cdef void retell_deadline(Request request, const Key* key, int64_t deadline_ms, int count) noexcept nogil:
+cdef void rewrite_expiry(Request request, const Key* key, int64_t deadline_ms, int count) noexcept nogil:
     """Starts propagating an HPEXPIREAT for `count` fields; the caller adds their names."""
     cdef char[20] digits
-    request.retell(5 + count)
-    request.retell_word(b"HPEXPIREAT", 10)
-    request.retell_word(key.name, key.size)
-    request.retell_word(digits, write_integer(digits, deadline_ms))
-    request.retell_word(b"FIELDS", 6)
-    request.retell_word(digits, write_integer(digits, count))
+    request.rewrite(5 + count)
+    request.rewrite_arg(b"HPEXPIREAT", 10)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(digits, write_integer(digits, deadline_ms))
+    request.rewrite_arg(b"FIELDS", 6)
+    request.rewrite_arg(digits, write_integer(digits, count))

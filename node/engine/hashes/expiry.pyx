@@ -14,21 +14,21 @@ Source: the pages of these commands; t_hash.c of Redis 7.4, which introduced mos
 
 from libc.stdint cimport INT32_MAX, int64_t
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.hashes.common cimport (
-    create_hash, drop_if_empty, find_hash, note_deadlines, read_hash, retell_deadline,
+    create_hash, drop_if_empty, find_hash, note_expiries, read_hash, rewrite_expiry,
 )
-from node.engine.hashes.value cimport Field, find_field, next_deadline, remove_field, set_field, set_field_deadline
+from node.engine.hashes.value cimport Field, find_field, next_deadline, remove_field, set_field, set_field_expiry
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, READONLY, RO, RW, UPDATE, WRITE, compiled
 
 
 cdef enum:  # on its own, or clang makes all other constants unsigned too
-    DEADLINE_MAX_MS = 0x3FFFFFFFFFFF  # 48 bits, of which the two highest are reserved, as in Redis
+    EXPIRY_MAX_MS = 0x3FFFFFFFFFFF  # 48 bits, of which the two highest are reserved, as in Redis
 
 cdef enum:
     ON_STACK = 64
@@ -49,18 +49,18 @@ cdef enum:
 # Arguments
 
 
-cdef bint _deadline(
-    Request request, int word, int64_t unit_ms, bint from_now, const char* invalid, int64_t* deadline_ms
+cdef bint _expiry(
+    Request request, int arg, int64_t unit_ms, bint from_now, const char* invalid, int64_t* deadline_ms
 ) noexcept nogil:
-    """Converts the time in argument `word` to Unix milliseconds; False if the request is refused."""
+    """Converts the time in argument `arg` to Unix milliseconds; False if the request is refused."""
     cdef int64_t base_ms = request.now_ms if from_now else 0
-    if not request.integer(word, deadline_ms):
+    if not request.integer(arg, deadline_ms):
         return False
     if deadline_ms[0] < 0:
-        request.refuse(b"ERR invalid expire time, must be >= 0")
+        request.reply_error(b"ERR invalid expire time, must be >= 0")
         return False
-    if deadline_ms[0] > (<int64_t> DEADLINE_MAX_MS - base_ms) // unit_ms:
-        request.refuse(invalid)
+    if deadline_ms[0] > (<int64_t> EXPIRY_MAX_MS - base_ms) // unit_ms:
+        request.reply_error(invalid)
         return False
     deadline_ms[0] = deadline_ms[0] * unit_ms + base_ms
     return True
@@ -69,12 +69,12 @@ cdef bint _deadline(
 cdef int _fields(Request request) noexcept nogil:
     """Parses FIELDS and the count right after the key; returns the first field's index, 0 if refused."""
     cdef int64_t count
-    if not request.is_word(2, b"fields"):
-        request.refuse(b"ERR Mandatory argument FIELDS is missing or not at the right position")
-    elif not parse_integer(request.words[3], request.sizes[3], &count) or count < 1:
-        request.refuse(b"ERR Number of fields must be a positive integer")
-    elif count != request.count - 4:
-        request.refuse(b"ERR The `numfields` parameter must match the number of arguments")
+    if not request.arg_is(2, b"fields"):
+        request.reply_error(b"ERR Mandatory argument FIELDS is missing or not at the right position")
+    elif not parse_integer(request.argv[3], request.sizes[3], &count) or count < 1:
+        request.reply_error(b"ERR Number of fields must be a positive integer")
+    elif count != request.argc - 4:
+        request.reply_error(b"ERR The `numfields` parameter must match the number of arguments")
     else:
         return 4
     return 0
@@ -93,46 +93,46 @@ cdef int _reply_each(Request request, int count, int64_t value) noexcept nogil:
 
 
 cdef struct Chosen:  # argument indexes of the fields that were changed
-    int* words
+    int* args
     int count
     int[ON_STACK] on_stack
 
 
 cdef inline void _begin(Chosen* chosen, int most) noexcept nogil:
     chosen.count = 0
-    chosen.words = &chosen.on_stack[0] if most <= ON_STACK else <int*> allocate(most * sizeof(int))
+    chosen.args = &chosen.on_stack[0] if most <= ON_STACK else <int*> allocate(most * sizeof(int))
 
 
-cdef inline void _choose(Chosen* chosen, int word) noexcept nogil:
-    chosen.words[chosen.count] = word
+cdef inline void _choose(Chosen* chosen, int arg) noexcept nogil:
+    chosen.args[chosen.count] = arg
     chosen.count += 1
 
 
-cdef void _retell_words(Request request, const Chosen* chosen) noexcept nogil:
+cdef void _rewrite_args(Request request, const Chosen* chosen) noexcept nogil:
     cdef int at
     for at in range(chosen.count):
-        request.retell_word(request.words[chosen.words[at]], request.sizes[chosen.words[at]])
+        request.rewrite_arg(request.argv[chosen.args[at]], request.sizes[chosen.args[at]])
 
 
 cdef void _changed(Request request, Key* key, const Chosen* chosen, const char* event) noexcept nogil:
     cdef int at
     if request.notes_parts:
         for at in range(chosen.count):
-            request.note_part(chosen.words[at])
+            request.note_part(chosen.args[at])
     request.changed(key, c"h", event)
 
 
 cdef void _end(Chosen* chosen) noexcept nogil:
-    if chosen.words != &chosen.on_stack[0]:
-        free(chosen.words)
+    if chosen.args != &chosen.on_stack[0]:
+        free(chosen.args)
 
 
 cdef void _note_removed(Request request, Key* key, const Chosen* chosen) noexcept nogil:
     """Notifies and propagates the removal of fields."""
-    request.retell(2 + chosen.count)
-    request.retell_word(b"HDEL", 4)
-    request.retell_word(key.name, key.size)
-    _retell_words(request, chosen)
+    request.rewrite(2 + chosen.count)
+    request.rewrite_arg(b"HDEL", 4)
+    request.rewrite_arg(key.name, key.size)
+    _rewrite_args(request, chosen)
     _changed(request, key, chosen, b"hdel")
     drop_if_empty(request, key)
 
@@ -142,30 +142,30 @@ cdef void _note_given(Request request, Key* key, const Chosen* chosen, int64_t d
     if is_over:
         _note_removed(request, key, chosen)
         return
-    retell_deadline(request, key, deadline_ms, chosen.count)
-    _retell_words(request, chosen)
+    rewrite_expiry(request, key, deadline_ms, chosen.count)
+    _rewrite_args(request, chosen)
     _changed(request, key, chosen, b"hexpire")
 
 
-cdef inline void _give(Request request, Key* key, int word, int64_t deadline_ms, bint is_over) noexcept nogil:
-    """Sets the deadline of the existing field in argument `word`, or removes the field if `is_over`."""
+cdef inline void _give(Request request, Key* key, int arg, int64_t deadline_ms, bint is_over) noexcept nogil:
+    """Sets the deadline of the existing field in argument `arg`, or removes the field if `is_over`."""
     if is_over:
-        remove_field(key, request.words[word], request.sizes[word])
+        remove_field(key, request.argv[arg], request.sizes[arg])
     else:
-        set_field_deadline(key, request.words[word], request.sizes[word], max(deadline_ms, 1))
+        set_field_expiry(key, request.argv[arg], request.sizes[arg], max(deadline_ms, 1))
 
 
 # The HEXPIRE family
 
 
-cdef int _condition(Request request, int word) noexcept nogil:
-    if request.is_word(word, b"nx"):
+cdef int _condition(Request request, int arg) noexcept nogil:
+    if request.arg_is(arg, b"nx"):
         return NX
-    if request.is_word(word, b"xx"):
+    if request.arg_is(arg, b"xx"):
         return XX
-    if request.is_word(word, b"gt"):
+    if request.arg_is(arg, b"gt"):
         return GT
-    return LT if request.is_word(word, b"lt") else ANY
+    return LT if request.arg_is(arg, b"lt") else ANY
 
 
 cdef bint _allows(int condition, int64_t old_ms, int64_t new_ms) noexcept nogil:
@@ -181,31 +181,31 @@ cdef bint _allows(int condition, int64_t old_ms, int64_t new_ms) noexcept nogil:
 
 cdef bint _read_condition_and_fields(Request request, int* condition, int* first, int* end) noexcept nogil:
     """Parses what follows the time, in any order; the fields are arguments `first` to `end`. False if refused."""
-    cdef int word = 3
+    cdef int arg = 3
     cdef int64_t count
     cdef bint has_conflict = False
     condition[0], first[0], end[0] = ANY, 0, 0
-    while word < request.count:
-        if _condition(request, word) != ANY:
-            has_conflict |= condition[0] not in (ANY, _condition(request, word))
-            condition[0] = _condition(request, word)
-            word += 1
-        elif not request.is_word(word, b"fields"):
-            return request.refuse_word(b"ERR unknown argument: ", word, b"")
+    while arg < request.argc:
+        if _condition(request, arg) != ANY:
+            has_conflict |= condition[0] not in (ANY, _condition(request, arg))
+            condition[0] = _condition(request, arg)
+            arg += 1
+        elif not request.arg_is(arg, b"fields"):
+            return request.reply_error_with_arg(b"ERR unknown argument: ", arg, b"")
         elif first[0]:
-            return request.refuse(b"ERR FIELDS keyword specified multiple times")
-        elif word + 2 >= request.count:
-            return request.refuse(b"ERR FIELDS requires at least numfields and one field argument")
-        elif not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or not 0 < count <= INT32_MAX:
-            return request.refuse(b"ERR Parameter `numFields` should be greater than 0")
-        elif count > request.count - word - 2:
-            return request.refuse(b"ERR wrong number of arguments")
+            return request.reply_error(b"ERR FIELDS keyword specified multiple times")
+        elif arg + 2 >= request.argc:
+            return request.reply_error(b"ERR FIELDS requires at least numfields and one field argument")
+        elif not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &count) or not 0 < count <= INT32_MAX:
+            return request.reply_error(b"ERR Parameter `numFields` should be greater than 0")
+        elif count > request.argc - arg - 2:
+            return request.reply_error(b"ERR wrong number of arguments")
         else:
-            first[0] = word + 2
-            word = end[0] = first[0] + <int> count
+            first[0] = arg + 2
+            arg = end[0] = first[0] + <int> count
     if not first[0]:
-        return request.refuse(b"ERR missing FIELDS argument")
-    return request.refuse(b"ERR Multiple condition flags specified") if has_conflict else True
+        return request.reply_error(b"ERR missing FIELDS argument")
+    return request.reply_error(b"ERR Multiple condition flags specified") if has_conflict else True
 
 
 cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* invalid) noexcept nogil:
@@ -213,9 +213,9 @@ cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* in
     cdef Field field
     cdef Chosen chosen
     cdef int64_t deadline_ms, due_ms
-    cdef int found = find_hash(request, &key, 1), condition, first, end, word
+    cdef int found = find_hash(request, &key, 1), condition, first, end, arg
     cdef bint is_over
-    if found == REFUSED or not _deadline(request, 2, unit_ms, from_now, invalid, &deadline_ms):
+    if found == FAILED or not _expiry(request, 2, unit_ms, from_now, invalid, &deadline_ms):
         return 0
     if not _read_condition_and_fields(request, &condition, &first, &end):
         return 0
@@ -224,17 +224,17 @@ cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* in
     is_over, due_ms = request.is_over(deadline_ms), next_deadline(key.record)
     _begin(&chosen, end - first)
     request.reply_length(c"*", end - first)
-    for word in range(first, end):
-        if not find_field(key.record, request.words[word], request.sizes[word], &field):
+    for arg in range(first, end):
+        if not find_field(key.record, request.argv[arg], request.sizes[arg], &field):
             request.reply_integer(-2)
         elif not _allows(condition, field.deadline_ms, deadline_ms):
             request.reply_integer(0)
         else:
-            _give(request, &key, word, deadline_ms, is_over)
-            _choose(&chosen, word)
+            _give(request, &key, arg, deadline_ms, is_over)
+            _choose(&chosen, arg)
             request.reply_integer(2 if is_over else 1)
     if chosen.count:
-        note_deadlines(request, &key, due_ms)
+        note_expiries(request, &key, due_ms)
         _note_given(request, &key, &chosen, deadline_ms, is_over)
     _end(&chosen)
     return 0
@@ -261,28 +261,28 @@ cdef int hpersist(Request request) noexcept nogil:
     cdef Field field
     cdef Chosen chosen
     cdef int64_t due_ms
-    cdef int found = find_hash(request, &key, 1), first, word
-    if found == REFUSED:
+    cdef int found = find_hash(request, &key, 1), first, arg
+    if found == FAILED:
         return 0
     first = _fields(request)
     if not first:
         return 0
     if found == MISSING:
-        return _reply_each(request, request.count - first, -2)
+        return _reply_each(request, request.argc - first, -2)
     due_ms = next_deadline(key.record)
-    _begin(&chosen, request.count - first)
-    request.reply_length(c"*", request.count - first)
-    for word in range(first, request.count):
-        if not find_field(key.record, request.words[word], request.sizes[word], &field):
+    _begin(&chosen, request.argc - first)
+    request.reply_length(c"*", request.argc - first)
+    for arg in range(first, request.argc):
+        if not find_field(key.record, request.argv[arg], request.sizes[arg], &field):
             request.reply_integer(-2)
         elif not field.deadline_ms:
             request.reply_integer(-1)
         else:
-            set_field_deadline(&key, request.words[word], request.sizes[word], 0)
-            _choose(&chosen, word)
+            set_field_expiry(&key, request.argv[arg], request.sizes[arg], 0)
+            _choose(&chosen, arg)
             request.reply_integer(1)
     if chosen.count:
-        note_deadlines(request, &key, due_ms)
+        note_expiries(request, &key, due_ms)
         _changed(request, &key, &chosen, b"hpersist")
     _end(&chosen)
     return 0
@@ -295,18 +295,18 @@ cdef int _time_left(Request request, int64_t unit_ms, bint from_now) noexcept no
     cdef Key key
     cdef Field field
     cdef int64_t hidden_ms, base_ms = request.now_ms if from_now else 0
-    cdef int found = read_hash(request, &key, 1, &hidden_ms), first, word
-    if found == REFUSED:
+    cdef int found = read_hash(request, &key, 1, &hidden_ms), first, arg
+    if found == FAILED:
         return 0
     first = _fields(request)
     if not first:
         return 0
     if found == MISSING:
-        return _reply_each(request, request.count - first, -2)
-    request.reply_length(c"*", request.count - first)
-    for word in range(first, request.count):
+        return _reply_each(request, request.argc - first, -2)
+    request.reply_length(c"*", request.argc - first)
+    for arg in range(first, request.argc):
         if (
-            not find_field(key.record, request.words[word], request.sizes[word], &field)
+            not find_field(key.record, request.argv[arg], request.sizes[arg], &field)
             or 0 < field.deadline_ms <= hidden_ms
         ):
             request.reply_integer(-2)
@@ -343,16 +343,16 @@ cdef struct Options:
     int key, fields  # ANY, NX or XX
 
 
-cdef int _unit(Request request, int word, int64_t* unit_ms, bint* from_now) noexcept nogil:
-    """Whether argument `word` is EX, PX, EXAT or PXAT."""
-    unit_ms[0] = 1000 if request.is_word(word, b"ex") or request.is_word(word, b"exat") else 1
-    from_now[0] = request.sizes[word] == 2
-    return unit_ms[0] == 1000 or request.is_word(word, b"px") or request.is_word(word, b"pxat")
+cdef int _unit(Request request, int arg, int64_t* unit_ms, bint* from_now) noexcept nogil:
+    """Whether argument `arg` is EX, PX, EXAT or PXAT."""
+    unit_ms[0] = 1000 if request.arg_is(arg, b"ex") or request.arg_is(arg, b"exat") else 1
+    from_now[0] = request.sizes[arg] == 2
+    return unit_ms[0] == 1000 or request.arg_is(arg, b"px") or request.arg_is(arg, b"pxat")
 
 
 cdef bint _read_options(Request request, int step, const char* invalid, Options* options) noexcept nogil:
     """Parses the arguments after the key, `step` per field (2 for HSETEX); False if refused."""
-    cdef int word = 2
+    cdef int arg = 2
     cdef int64_t unit_ms, count
     cdef bint from_now, sets = step == 2
     cdef const char* one_expiry = (
@@ -360,48 +360,48 @@ cdef bint _read_options(Request request, int step, const char* invalid, Options*
         else b"ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified"
     )
     options.first, options.deadlines, options.key, options.fields = 0, 0, ANY, ANY
-    while word < request.count:
-        if sets and (request.is_word(word, b"nx") or request.is_word(word, b"xx")):
+    while arg < request.argc:
+        if sets and (request.arg_is(arg, b"nx") or request.arg_is(arg, b"xx")):
             if options.key != ANY:
-                return request.refuse(b"ERR Only one of XX or NX arguments can be specified")
-            options.key = _condition(request, word)
-        elif sets and (request.is_word(word, b"fnx") or request.is_word(word, b"fxx")):
+                return request.reply_error(b"ERR Only one of XX or NX arguments can be specified")
+            options.key = _condition(request, arg)
+        elif sets and (request.arg_is(arg, b"fnx") or request.arg_is(arg, b"fxx")):
             if options.fields != ANY:
-                return request.refuse(b"ERR Only one of FXX or FNX arguments can be specified")
-            options.fields = NX if request.is_word(word, b"fnx") else XX
-        elif request.is_word(word, b"keepttl" if sets else b"persist"):
+                return request.reply_error(b"ERR Only one of FXX or FNX arguments can be specified")
+            options.fields = NX if request.arg_is(arg, b"fnx") else XX
+        elif request.arg_is(arg, b"keepttl" if sets else b"persist"):
             if options.deadlines:
-                return request.refuse(one_expiry)
+                return request.reply_error(one_expiry)
             options.deadlines = KEPT if sets else GONE
-        elif _unit(request, word, &unit_ms, &from_now):
+        elif _unit(request, arg, &unit_ms, &from_now):
             if options.deadlines:
-                return request.refuse(one_expiry)
-            word += 1
-            if word == request.count:
-                return request.refuse(b"ERR missing expire time")
-            if not _deadline(request, word, unit_ms, from_now, invalid, &options.deadline_ms):
+                return request.reply_error(one_expiry)
+            arg += 1
+            if arg == request.argc:
+                return request.reply_error(b"ERR missing expire time")
+            if not _expiry(request, arg, unit_ms, from_now, invalid, &options.deadline_ms):
                 return False
             options.deadlines = GIVEN
-        elif request.is_word(word, b"fields"):
+        elif request.arg_is(arg, b"fields"):
             if options.first:
-                return request.refuse(b"ERR FIELDS keyword specified multiple times")
-            if word + 1 == request.count:
-                return request.refuse(
+                return request.reply_error(b"ERR FIELDS keyword specified multiple times")
+            if arg + 1 == request.argc:
+                return request.reply_error(
                     b"ERR wrong number of arguments for 'hsetex' command" if sets
                     else b"ERR wrong number of arguments for 'hgetex' command"
                 )
-            word += 1
-            if not parse_integer(request.words[word], request.sizes[word], &count) or not 0 < count <= INT32_MAX:
-                return request.refuse(b"ERR invalid number of fields")
-            if count * step > request.count - word - 1:
-                return request.refuse(b"ERR wrong number of arguments")
-            options.first, options.count = word + 1, <int> count * step
-            word += options.count
+            arg += 1
+            if not parse_integer(request.argv[arg], request.sizes[arg], &count) or not 0 < count <= INT32_MAX:
+                return request.reply_error(b"ERR invalid number of fields")
+            if count * step > request.argc - arg - 1:
+                return request.reply_error(b"ERR wrong number of arguments")
+            options.first, options.count = arg + 1, <int> count * step
+            arg += options.count
         else:
-            return request.refuse_word(b"ERR unknown argument: ", word, b"")
-        word += 1
+            return request.reply_error_with_arg(b"ERR unknown argument: ", arg, b"")
+        arg += 1
     if not options.first:
-        return request.refuse(b"ERR missing FIELDS argument")
+        return request.reply_error(b"ERR missing FIELDS argument")
     if not options.deadlines:
         options.deadlines = GONE if sets else KEPT
     return True
@@ -410,13 +410,13 @@ cdef bint _read_options(Request request, int step, const char* invalid, Options*
 cdef bint _may_set(Request request, const Key* key, const Options* options) noexcept nogil:
     """Whether HSETEX's conditions are met."""
     cdef Field field
-    cdef int word
+    cdef int arg
     cdef bint is_there
     if options.key == (XX if key.record == NULL else NX):
         return False
     if options.fields != ANY:
-        for word in range(options.first, options.first + options.count, 2):
-            is_there = key.record != NULL and find_field(key.record, request.words[word], request.sizes[word], &field)
+        for arg in range(options.first, options.first + options.count, 2):
+            is_there = key.record != NULL and find_field(key.record, request.argv[arg], request.sizes[arg], &field)
             if is_there != (options.fields == XX):
                 return False
     return True
@@ -428,50 +428,50 @@ cdef int hsetex(Request request) noexcept nogil:
     cdef Options options
     cdef Chosen chosen
     cdef int64_t due_ms
-    cdef int word
+    cdef int arg
     cdef size_t longest = 0
     cdef bint is_over = False
     if not _read_options(request, 2, b"ERR invalid expire time in 'hsetex' command", &options):
         return 0
-    if find_hash(request, &key, 1) == REFUSED:
+    if find_hash(request, &key, 1) == FAILED:
         return 0
     if not _may_set(request, &key, &options):
         return request.reply_integer(0)
     if key.record == NULL:
-        for word in range(options.first, options.first + options.count):
-            longest = max(longest, request.sizes[word])
+        for arg in range(options.first, options.first + options.count):
+            longest = max(longest, request.sizes[arg])
         create_hash(request, &key, longest, options.count // 2)
     due_ms = next_deadline(key.record)
     if request.notes_parts:
-        for word in range(options.first, options.first + options.count, 2):
-            request.note_part(word)
+        for arg in range(options.first, options.first + options.count, 2):
+            request.note_part(arg)
     request.changed(&key, c"h", b"hset")
-    request.retell(2 + options.count)
-    request.retell_word(b"HSET", 4)
-    request.retell_word(key.name, key.size)
-    for word in range(options.first, options.first + options.count):
-        request.retell_word(request.words[word], request.sizes[word])
-    for word in range(options.first, options.first + options.count, 2):
+    request.rewrite(2 + options.count)
+    request.rewrite_arg(b"HSET", 4)
+    request.rewrite_arg(key.name, key.size)
+    for arg in range(options.first, options.first + options.count):
+        request.rewrite_arg(request.argv[arg], request.sizes[arg])
+    for arg in range(options.first, options.first + options.count, 2):
         set_field(
-            &key, &request.db.small, request.words[word], request.sizes[word], request.words[word + 1],
-            request.sizes[word + 1], options.deadlines == KEPT
+            &key, &request.db.small, request.argv[arg], request.sizes[arg], request.argv[arg + 1],
+            request.sizes[arg + 1], options.deadlines == KEPT
         )
     if options.deadlines == GIVEN:
         is_over = request.is_over(options.deadline_ms)
         _begin(&chosen, options.count // 2)
-        for word in range(options.first, options.first + options.count, 2):
-            _give(request, &key, word, options.deadline_ms, is_over)
-            _choose(&chosen, word)
-        note_deadlines(request, &key, due_ms)
+        for arg in range(options.first, options.first + options.count, 2):
+            _give(request, &key, arg, options.deadline_ms, is_over)
+            _choose(&chosen, arg)
+        note_expiries(request, &key, due_ms)
         _note_given(request, &key, &chosen, options.deadline_ms, is_over)
         _end(&chosen)
         return request.reply_integer(1)
-    for word in range(options.first, options.first + options.count, 2):
-        find_field(key.record, request.words[word], request.sizes[word], &field)
+    for arg in range(options.first, options.first + options.count, 2):
+        find_field(key.record, request.argv[arg], request.sizes[arg], &field)
         if field.deadline_ms:  # HSET clears the deadline, so restore it
-            retell_deadline(request, &key, field.deadline_ms, 1)
-            request.retell_word(field.name, field.name_size)
-    note_deadlines(request, &key, due_ms)
+            rewrite_expiry(request, &key, field.deadline_ms, 1)
+            request.rewrite_arg(field.name, field.name_size)
+    note_expiries(request, &key, due_ms)
     return request.reply_integer(1)
 
 
@@ -481,28 +481,28 @@ cdef int hgetex(Request request) noexcept nogil:
     cdef Options options
     cdef Chosen chosen
     cdef int64_t due_ms = 0
-    cdef int found = find_hash(request, &key, 1), word
+    cdef int found = find_hash(request, &key, 1), arg
     cdef bint is_over
-    if found == REFUSED or not _read_options(request, 1, b"ERR invalid expire time in 'hgetex' command", &options):
+    if found == FAILED or not _read_options(request, 1, b"ERR invalid expire time in 'hgetex' command", &options):
         return 0
     is_over = options.deadlines == GIVEN and request.is_over(options.deadline_ms)
     if found:
         due_ms = next_deadline(key.record)
     _begin(&chosen, options.count)
     request.reply_length(c"*", options.count)
-    for word in range(options.first, options.first + options.count):
-        if not found or not find_field(key.record, request.words[word], request.sizes[word], &field):
+    for arg in range(options.first, options.first + options.count):
+        if not found or not find_field(key.record, request.argv[arg], request.sizes[arg], &field):
             request.reply_null()
             continue
         request.reply_bulk(field.text, field.size)
         if options.deadlines == GIVEN:
-            _give(request, &key, word, options.deadline_ms, is_over)
-            _choose(&chosen, word)
+            _give(request, &key, arg, options.deadline_ms, is_over)
+            _choose(&chosen, arg)
         elif options.deadlines == GONE and field.deadline_ms:
-            set_field_deadline(&key, request.words[word], request.sizes[word], 0)
-            _choose(&chosen, word)
+            set_field_expiry(&key, request.argv[arg], request.sizes[arg], 0)
+            _choose(&chosen, arg)
     if chosen.count:
-        note_deadlines(request, &key, due_ms)
+        note_expiries(request, &key, due_ms)
         if options.deadlines == GIVEN:
             _note_given(request, &key, &chosen, options.deadline_ms, is_over)
         else:
@@ -514,12 +514,12 @@ cdef int hgetex(Request request) noexcept nogil:
 cdef void _note_persisted(Request request, Key* key, const Chosen* chosen) noexcept nogil:
     """Notifies and propagates that fields lost their deadline."""
     cdef char[20] digits
-    request.retell(4 + chosen.count)
-    request.retell_word(b"HPERSIST", 8)
-    request.retell_word(key.name, key.size)
-    request.retell_word(b"FIELDS", 6)
-    request.retell_word(digits, write_integer(digits, chosen.count))
-    _retell_words(request, chosen)
+    request.rewrite(4 + chosen.count)
+    request.rewrite_arg(b"HPERSIST", 8)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(b"FIELDS", 6)
+    request.rewrite_arg(digits, write_integer(digits, chosen.count))
+    _rewrite_args(request, chosen)
     _changed(request, key, chosen, b"hpersist")
 
 
@@ -528,25 +528,25 @@ cdef int hgetdel(Request request) noexcept nogil:
     cdef Field field
     cdef Chosen chosen
     cdef int64_t due_ms = 0
-    cdef int found = find_hash(request, &key, 1), first, word
-    if found == REFUSED:
+    cdef int found = find_hash(request, &key, 1), first, arg
+    if found == FAILED:
         return 0
     first = _fields(request)
     if not first:
         return 0
     if found:
         due_ms = next_deadline(key.record)
-    _begin(&chosen, request.count - first)
-    request.reply_length(c"*", request.count - first)
-    for word in range(first, request.count):
-        if not found or not find_field(key.record, request.words[word], request.sizes[word], &field):
+    _begin(&chosen, request.argc - first)
+    request.reply_length(c"*", request.argc - first)
+    for arg in range(first, request.argc):
+        if not found or not find_field(key.record, request.argv[arg], request.sizes[arg], &field):
             request.reply_null()
             continue
         request.reply_bulk(field.text, field.size)
-        remove_field(&key, request.words[word], request.sizes[word])
-        _choose(&chosen, word)
+        remove_field(&key, request.argv[arg], request.sizes[arg])
+        _choose(&chosen, arg)
     if chosen.count:
-        note_deadlines(request, &key, due_ms)
+        note_expiries(request, &key, due_ms)
         _note_removed(request, &key, &chosen)
     _end(&chosen)
     return 0
@@ -558,40 +558,40 @@ SETS = {
 }
 ASKS = {"arity": -5, "since": "7.4.0", "flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], **OF_FIELDS}
 
-compiled(whole(hexpire), b"HEXPIRE", "Sets the time to live of fields of a hash in seconds.", **SETS)
-compiled(whole(hpexpire), b"HPEXPIRE", "Sets the time to live of fields of a hash in milliseconds.", **SETS)
-compiled(whole(hexpireat), b"HEXPIREAT", "Sets when fields of a hash expire, as Unix time in seconds.", **SETS)
-compiled(whole(hpexpireat), b"HPEXPIREAT", "Sets when fields of a hash expire, as Unix time in milliseconds.", **SETS)
+compiled(engine_handler(hexpire), b"HEXPIRE", "Sets the time to live of fields of a hash in seconds.", **SETS)
+compiled(engine_handler(hpexpire), b"HPEXPIRE", "Sets the time to live of fields of a hash in milliseconds.", **SETS)
+compiled(engine_handler(hexpireat), b"HEXPIREAT", "Sets when fields of a hash expire, as Unix time in seconds.", **SETS)
+compiled(engine_handler(hpexpireat), b"HPEXPIREAT", "Sets when fields of a hash expire, as Unix time in milliseconds.", **SETS)
 compiled(
-    whole(hpersist), b"HPERSIST", "Removes the time to live from fields of a hash.",
+    engine_handler(hpersist), b"HPERSIST", "Removes the time to live from fields of a hash.",
     arity=-5, since="7.4.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], **OF_FIELDS,
 )
 compiled(
-    whole(httl), b"HTTL", "Returns the time to live of fields in seconds; -1 for none, -2 for a missing field.",
+    engine_handler(httl), b"HTTL", "Returns the time to live of fields in seconds; -1 for none, -2 for a missing field.",
     tips=["nondeterministic_output"], **ASKS,
 )
 compiled(
-    whole(hpttl), b"HPTTL", "Returns the time to live of fields in milliseconds; -1 for none, -2 for a missing field.",
+    engine_handler(hpttl), b"HPTTL", "Returns the time to live of fields in milliseconds; -1 for none, -2 for a missing field.",
     tips=["nondeterministic_output"], **ASKS,
 )
 compiled(
-    whole(hexpiretime), b"HEXPIRETIME",
+    engine_handler(hexpiretime), b"HEXPIRETIME",
     "Returns when fields expire, as Unix time in seconds; -1 for never, -2 for a missing field.", **ASKS,
 )
 compiled(
-    whole(hpexpiretime), b"HPEXPIRETIME",
+    engine_handler(hpexpiretime), b"HPEXPIRETIME",
     "Returns when fields expire, as Unix time in milliseconds; -1 for never, -2 for a missing field.", **ASKS,
 )
 compiled(
-    whole(hsetex), b"HSETEX", "Sets fields of a hash with a time to live; either all fields are set or none.",
+    engine_handler(hsetex), b"HSETEX", "Sets fields of a hash with a time to live; either all fields are set or none.",
     arity=-6, since="8.0.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)], **OF_FIELDS,
 )
 compiled(
-    whole(hgetex), b"HGETEX", "Returns the values of fields of a hash, and sets or clears their time to live.",
+    engine_handler(hgetex), b"HGETEX", "Returns the values of fields of a hash, and sets or clears their time to live.",
     arity=-5, since="8.0.0", flags=WRITE | FAST,
     keys=[key_at(1, RW | ACCESS | UPDATE, "RW and UPDATE because it changes the TTL")], **OF_FIELDS,
 )
 compiled(
-    whole(hgetdel), b"HGETDEL", "Returns the values of fields of a hash, and removes them.",
+    engine_handler(hgetdel), b"HGETDEL", "Returns the values of fields of a hash, and removes them.",
     arity=-5, since="8.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE)], **OF_FIELDS,
 )

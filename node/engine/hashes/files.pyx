@@ -19,11 +19,11 @@ from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
-from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, refuse, skip_lengths, skip_strings
+from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, reply_error, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.hashes.value cimport (
     COUNT_BYTES, HAS_DEADLINES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_deadline, next_field,
-    open_cursor, order_deadlines,
+    open_cursor, order_expiries,
 )
 from node.engine.items cimport item_bytes, write_item
 from node.engine.keyspace.database cimport Limits
@@ -93,7 +93,7 @@ cdef void _save_fields(const char* record, Saving* to, int code, int64_t earlies
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, record, 0)
-    cursor.bucket, cursor.place = to.bucket, to.place
+    cursor.bucket, cursor.position = to.bucket, to.position
     to.goes_on = True
     while left:
         if not next_field(&cursor, &field):
@@ -107,7 +107,7 @@ cdef void _save_fields(const char* record, Saving* to, int code, int64_t earlies
             write_time(&to.out, field.deadline_ms or -1)
         left -= 1
     to.goes_on = to.goes_on and in_steps
-    to.bucket, to.place = cursor.bucket, cursor.place
+    to.bucket, to.position = cursor.bucket, cursor.position
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
@@ -122,7 +122,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         write_string(&to.out, to.pack.start, to.pack.size, to.compresses)
         return TIMED_LISTPACK if earliest_ms else HASH_LISTPACK
     if not to.goes_on:
-        to.bucket = to.place = 0
+        to.bucket = to.position = 0
         if code == TIMED_HASH:
             write_time(&to.out, earliest_ms)
         write_length(&to.out, hash_length(record))
@@ -154,9 +154,9 @@ cdef bint _is_whole(Input* data, int code, uint64_t fields) noexcept nogil:
     return not fields
 
 
-cdef bint _check_deadline(Input* data, Field* field, int64_t deadline_ms) noexcept nogil:
+cdef bint _check_expiry(Input* data, Field* field, int64_t deadline_ms) noexcept nogil:
     field.deadline_ms = deadline_ms
-    return 0 <= deadline_ms <= <int64_t> TIME_MAX_MS or refuse(data, b"a field with an invalid expiry time")
+    return 0 <= deadline_ms <= <int64_t> TIME_MAX_MS or reply_error(data, b"a field with an invalid expiry time")
 
 
 cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Field* field, Text* name, Text* text) noexcept nogil:
@@ -168,25 +168,25 @@ cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Fi
     if code in (TIMED_HASH, EARLY_TIMED_HASH) and fields.number < fields.count:
         if not read_length(data, &after):
             return False
-        if after and not _check_deadline(data, field, value.since_ms + <int64_t> min(after, 2 * <uint64_t> TIME_MAX_MS)):
+        if after and not _check_expiry(data, field, value.since_ms + <int64_t> min(after, 2 * <uint64_t> TIME_MAX_MS)):
             return False
     if not next_element(fields, data, &value.name, name):
         return False
     if not next_element(fields, data, &value.text, text):
-        return False if data.wrong != NULL or data.missing else refuse(data, b"a field without a value")
+        return False if data.wrong != NULL or data.missing else reply_error(data, b"a field without a value")
     field.name, field.name_size, field.text, field.size = name.start, name.size, text.start, text.size
     if code == VALKEY_HASH:
         if not read_time(data, &deadline_ms):
             return False
-        return deadline_ms == -1 or _check_deadline(data, field, deadline_ms or 1)
+        return deadline_ms == -1 or _check_expiry(data, field, deadline_ms or 1)
     if _width_of(code) == 3:
         if not next_element(fields, data, &value.more, &deadline) or not parse_integer(deadline.start, deadline.size, &deadline_ms):
-            return refuse(data, b"a field whose expiry time is not an integer")
-        return _check_deadline(data, field, deadline_ms)
+            return reply_error(data, b"a field whose expiry time is not an integer")
+        return _check_expiry(data, field, deadline_ms)
     return True
 
 
-cdef inline void _note_deadline(Loaded* value, int64_t deadline_ms) noexcept nogil:
+cdef inline void _note_expiry(Loaded* value, int64_t deadline_ms) noexcept nogil:
     if deadline_ms and (not value.due_ms or deadline_ms < value.due_ms):
         value.due_ms = deadline_ms
 
@@ -209,7 +209,7 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
         write_item(reserve(&value.bytes, item_bytes(field.size)), field.text, field.size)
         value.bytes.size += item_bytes(field.size)
         append(deadlines, &field.deadline_ms, TIME_BYTES)
-        _note_deadline(value, field.deadline_ms)
+        _note_expiry(value, field.deadline_ms)
         count += 1
     if data.wrong != NULL or data.missing:
         return False
@@ -232,15 +232,15 @@ cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noex
     begin_filling(&filling, &hash.table)
     while fields.number < stop and _read_field(fields, data, code, value, &field, &name, &text):
         fill_in(&filling, new_record(field.name, field.name_size, STRING, field.text, field.size, field.deadline_ms, NULL))
-        _note_deadline(value, field.deadline_ms)
+        _note_expiry(value, field.deadline_ms)
     if not end_filling(&filling):
-        return refuse(data, b"a duplicate field")
+        return reply_error(data, b"a duplicate field")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if fields.form != ONE_BY_ONE else fields.count - fields.number
     if not value.left:
         if value.due_ms:
-            order_deadlines(hash)
+            order_expiries(hash)
         value.kind, value.draft = VALUE, NULL
         append(&value.bytes, &hash, sizeof(hash))
     return True

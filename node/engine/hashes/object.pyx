@@ -8,7 +8,7 @@ from libc.string cimport memset
 from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
-    next_deadline, next_due, next_field, open_cursor, remove_field, set_field, set_field_deadline,
+    next_deadline, next_due, next_field, open_cursor, remove_field, set_field, set_field_expiry,
 )
 from node.engine.keyspace.database cimport Limits, limits_of
 from node.engine.records cimport is_big, new_record
@@ -131,7 +131,7 @@ cdef class Hash(Held):
         cdef Field found
         assert deadline_ms > 0
         assert find_field(self.record, field, len(field), &found)
-        set_field_deadline(&key, field, len(field), deadline_ms)
+        set_field_expiry(&key, field, len(field), deadline_ms)
         self.record = key.record
 
     def check(self):

@@ -6,7 +6,7 @@ from libc.string cimport memcmp, memcpy
 from node.engine.items cimport LONG_ITEM, read_item, skip_item
 from node.engine.keyspace.database cimport Limits
 from node.engine.records cimport (
-    KIND, PACKED, TIMED, TYPE, big_value, deadline_of, is_big, key_bytes, key_of, value_bytes, value_of,
+    KIND, PACKED, TIMED, TYPE, big_value, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of,
 )
 from node.engine.request cimport Key
 from node.engine.table cimport Table, following
@@ -17,7 +17,7 @@ cdef enum:
     SMALL_HASH = PACKED | 64  # kind and type bits of a record with a small hash
 
     COUNT_BYTES = 4
-    DEADLINE_BYTES = 8
+    EXPIRY_BYTES = 8
     HAS_DEADLINES = 0x80000000  # in the count of a small hash
 
 
@@ -38,7 +38,7 @@ cdef struct Field:
 cdef struct Cursor:  # iterates over fields
     int64_t hidden_ms  # fields that expire by this time are skipped; 0: skip none
     const Table* table  # NULL for a small hash
-    size_t bucket, place
+    size_t bucket, position
     const char* item
     const char* end
     const char* deadlines  # NULL: there are none
@@ -58,7 +58,7 @@ cdef inline BigHash* big_hash(const char* record) noexcept nogil:
 # Small hashes
 
 
-cdef inline uint32_t count_word(const char* record) noexcept nogil:
+cdef inline uint32_t count_arg(const char* record) noexcept nogil:
     """The number of fields, including the HAS_DEADLINES flag."""
     cdef uint32_t count
     memcpy(&count, value_of(record), COUNT_BYTES)
@@ -66,11 +66,11 @@ cdef inline uint32_t count_word(const char* record) noexcept nogil:
 
 
 cdef inline size_t small_count(const char* record) noexcept nogil:
-    return count_word(record) & ~<uint32_t> HAS_DEADLINES
+    return count_arg(record) & ~<uint32_t> HAS_DEADLINES
 
 
-cdef inline bint has_small_deadlines(const char* record) noexcept nogil:
-    return count_word(record) & HAS_DEADLINES != 0
+cdef inline bint has_small_expiries(const char* record) noexcept nogil:
+    return count_arg(record) & HAS_DEADLINES != 0
 
 
 cdef inline const char* first_item(const char* record) noexcept nogil:
@@ -80,17 +80,17 @@ cdef inline const char* first_item(const char* record) noexcept nogil:
 cdef inline const char* items_end(const char* record) noexcept nogil:
     """The end of the last value. The deadlines, if any, start there."""
     cdef const char* end = value_of(record) + value_bytes(record)
-    return end - DEADLINE_BYTES * (small_count(record) + 1) if has_small_deadlines(record) else end
+    return end - EXPIRY_BYTES * (small_count(record) + 1) if has_small_expiries(record) else end
 
 
-cdef inline int64_t deadline_at(const char* deadlines, size_t place) noexcept nogil:
+cdef inline int64_t expiry_at(const char* deadlines, size_t position) noexcept nogil:
     cdef int64_t deadline_ms
-    memcpy(&deadline_ms, deadlines + DEADLINE_BYTES * place, DEADLINE_BYTES)
+    memcpy(&deadline_ms, deadlines + EXPIRY_BYTES * position, EXPIRY_BYTES)
     return deadline_ms
 
 
-cdef inline const char* find_name(const char* item, const char* end, const char* name, size_t size, size_t* place) noexcept nogil:
-    """The item of the field `name` before `end`, or NULL. Sets `place` to the field's index."""
+cdef inline const char* find_name(const char* item, const char* end, const char* name, size_t size, size_t* position) noexcept nogil:
+    """The item of the field `name` before `end`, or NULL. Sets `position` to the field's index."""
     cdef size_t before = 0, found_size
     cdef const char* found
     cdef const char* behind
@@ -98,7 +98,7 @@ cdef inline const char* find_name(const char* item, const char* end, const char*
         while item < end:
             # Compare the last byte first: fields of one hash often share a prefix.
             if <unsigned char> item[0] == size and item[size] == name[size - 1] and memcmp(item + 1, name, size - 1) == 0:
-                place[0] = before
+                position[0] = before
                 return item
             item = skip_item(skip_item(item))
             before += 1
@@ -106,7 +106,7 @@ cdef inline const char* find_name(const char* item, const char* end, const char*
     while item < end:
         behind = read_item(item, &found, &found_size)
         if found_size == size and memcmp(found, name, size) == 0:
-            place[0] = before
+            position[0] = before
             return item
         item = skip_item(behind)
         before += 1
@@ -125,7 +125,7 @@ cdef inline int64_t next_deadline(const char* record) noexcept nogil:
     """The earliest deadline of any field, 0 if there is none."""
     if is_big(record):
         return <int64_t> entries_of(&big_hash(record).expiring.chunks[0])[0].score if big_hash(record).expiring.count else 0
-    return deadline_at(value_of(record) + value_bytes(record) - DEADLINE_BYTES, 0) if has_small_deadlines(record) else 0
+    return expiry_at(value_of(record) + value_bytes(record) - EXPIRY_BYTES, 0) if has_small_expiries(record) else 0
 
 
 cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
@@ -134,20 +134,20 @@ cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
     while True:
         field.deadline_ms = 0
         if cursor.table != NULL:
-            record = following(cursor.table, &cursor.bucket, &cursor.place)
+            record = following(cursor.table, &cursor.bucket, &cursor.position)
             if record == NULL:
                 return False
             field.name, field.name_size = key_of(record), key_bytes(record)
             field.text, field.size = value_of(record), value_bytes(record)
             if record[0] & TIMED:
-                field.deadline_ms = deadline_of(record)
+                field.deadline_ms = expiry_of(record)
         else:
             if cursor.item == cursor.end:
                 return False
             cursor.item = read_item(read_item(cursor.item, &field.name, &field.name_size), &field.text, &field.size)
             if cursor.deadlines != NULL:
-                field.deadline_ms = deadline_at(cursor.deadlines, 0)
-                cursor.deadlines += DEADLINE_BYTES
+                field.deadline_ms = expiry_at(cursor.deadlines, 0)
+                cursor.deadlines += EXPIRY_BYTES
         if not 0 < field.deadline_ms <= cursor.hidden_ms:
             return True
 
@@ -158,12 +158,12 @@ cdef size_t due_count(const char* record, int64_t now_ms) noexcept nogil
 cdef bint next_due(const char* record, int64_t now_ms, Field* field) noexcept nogil
 
 cdef bint set_field(
-    Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_deadline
+    Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil
-cdef void set_field_deadline(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil
+cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil
 cdef void make_big(Key* key) noexcept nogil
 
 cdef BigHash* new_hash() noexcept nogil
 cdef bint put_new_field(BigHash* hash, const Field* field) noexcept nogil
-cdef void order_deadlines(BigHash* hash) noexcept nogil
+cdef void order_expiries(BigHash* hash) noexcept nogil

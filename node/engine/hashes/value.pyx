@@ -41,12 +41,12 @@ from node.engine.ranking cimport (
 cdef void open_cursor(Cursor* cursor, const char* record, int64_t hidden_ms) noexcept nogil:
     """Puts a cursor before the first field. The hash must not change while it is used."""
     cursor.hidden_ms, cursor.table, cursor.deadlines = hidden_ms, NULL, NULL
-    cursor.bucket = cursor.place = 0
+    cursor.bucket = cursor.position = 0
     if is_big(record):
         cursor.table = &big_hash(record).table
         return
     cursor.item, cursor.end = first_item(record), items_end(record)
-    if has_small_deadlines(record):
+    if has_small_expiries(record):
         cursor.deadlines = cursor.end
 
 
@@ -55,7 +55,7 @@ cdef bint find_field(const char* record, const char* name, size_t size, Field* f
     cdef uint64_t* entry
     cdef const char* item
     cdef const char* end
-    cdef size_t place
+    cdef size_t position
     field.name, field.name_size, field.deadline_ms = name, size, 0
     if is_big(record):
         entry = find(&big_hash(record).table, name, size, hash_of(name, size))
@@ -64,31 +64,31 @@ cdef bint find_field(const char* record, const char* name, size_t size, Field* f
         _read(record_at(entry), field)
         return True
     end = items_end(record)
-    item = find_name(first_item(record), end, name, size, &place)
+    item = find_name(first_item(record), end, name, size, &position)
     if item == NULL:
         return False
     read_item(skip_item(item), &field.text, &field.size)
-    if has_small_deadlines(record):
-        field.deadline_ms = deadline_at(end, place)
+    if has_small_expiries(record):
+        field.deadline_ms = expiry_at(end, position)
     return True
 
 
 cdef inline void _read(const char* record, Field* field) noexcept nogil:
     field.name, field.name_size = key_of(record), key_bytes(record)
     field.text, field.size = value_of(record), value_bytes(record)
-    field.deadline_ms = deadline_of(record) if record[0] & TIMED else 0
+    field.deadline_ms = expiry_of(record) if record[0] & TIMED else 0
 
 
 cdef size_t due_count(const char* record, int64_t now_ms) noexcept nogil:
     """The number of expired fields."""
     cdef const char* deadlines
-    cdef size_t place, count = 0
+    cdef size_t position, count = 0
     if is_big(record):
         return rank_of(&big_hash(record).expiring, <double> (now_ms + 1), b"", 0)
-    if has_small_deadlines(record):
+    if has_small_expiries(record):
         deadlines = items_end(record)
-        for place in range(small_count(record)):
-            count += 0 < deadline_at(deadlines, place) <= now_ms
+        for position in range(small_count(record)):
+            count += 0 < expiry_at(deadlines, position) <= now_ms
     return count
 
 
@@ -116,38 +116,38 @@ cdef void _stretch(Key* key, const char* at, size_t gone, size_t more) noexcept 
     put_back(key.entry, key.record)
 
 
-cdef inline void _set_count(char* record, size_t count, bint has_deadlines) noexcept nogil:
-    cdef uint32_t word = <uint32_t> count | (HAS_DEADLINES if has_deadlines else 0)
-    memcpy(value_of(record), &word, COUNT_BYTES)
+cdef inline void _set_count(char* record, size_t count, bint has_expiries) noexcept nogil:
+    cdef uint32_t arg = <uint32_t> count | (HAS_DEADLINES if has_expiries else 0)
+    memcpy(value_of(record), &arg, COUNT_BYTES)
 
 
-cdef void _time_small(Key* key, size_t place, int64_t deadline_ms) noexcept nogil:
+cdef void _time_small(Key* key, size_t position, int64_t deadline_ms) noexcept nogil:
     """Sets a field's deadline, 0 for none. The array of deadlines exists only while some field has one."""
     cdef size_t count = small_count(key.record), other, end
     cdef int64_t found, old, earliest
     cdef char* deadlines
-    if not has_small_deadlines(key.record):
+    if not has_small_expiries(key.record):
         if not deadline_ms:
             return
         end = value_bytes(key.record)
-        _stretch(key, value_of(key.record) + end, 0, DEADLINE_BYTES * (count + 1))
+        _stretch(key, value_of(key.record) + end, 0, EXPIRY_BYTES * (count + 1))
         _set_count(key.record, count, True)
-        memset(value_of(key.record) + end, 0, DEADLINE_BYTES * (count + 1))
+        memset(value_of(key.record) + end, 0, EXPIRY_BYTES * (count + 1))
     deadlines = <char*> items_end(key.record)
-    old, earliest = deadline_at(deadlines, place), deadline_at(deadlines, count)
-    memcpy(deadlines + DEADLINE_BYTES * place, &deadline_ms, DEADLINE_BYTES)
+    old, earliest = expiry_at(deadlines, position), expiry_at(deadlines, count)
+    memcpy(deadlines + EXPIRY_BYTES * position, &deadline_ms, EXPIRY_BYTES)
     if deadline_ms and (not earliest or deadline_ms < earliest):
         earliest = deadline_ms
     elif old == earliest:
         earliest = 0
         for other in range(count):
-            found = deadline_at(deadlines, other)
+            found = expiry_at(deadlines, other)
             if found and (not earliest or found < earliest):
                 earliest = found
     if earliest:
-        memcpy(deadlines + DEADLINE_BYTES * count, &earliest, DEADLINE_BYTES)
+        memcpy(deadlines + EXPIRY_BYTES * count, &earliest, EXPIRY_BYTES)
     else:
-        _stretch(key, deadlines, DEADLINE_BYTES * (count + 1), 0)
+        _stretch(key, deadlines, EXPIRY_BYTES * (count + 1), 0)
         _set_count(key.record, count, False)
 
 
@@ -155,28 +155,28 @@ cdef void _add_small(Key* key, const char* name, size_t size, const char* text, 
     """Appends a field that is not yet present."""
     cdef size_t count = small_count(key.record), more = item_bytes(size) + item_bytes(text_size)
     cdef const char* end = items_end(key.record)
-    cdef size_t place = end - value_of(key.record)
-    cdef bint has_deadlines = has_small_deadlines(key.record)
+    cdef size_t position = end - value_of(key.record)
+    cdef bint has_expiries = has_small_expiries(key.record)
     _stretch(key, end, 0, more)
-    write_item(write_item(value_of(key.record) + place, name, size), text, text_size)
-    if has_deadlines:
-        end = value_of(key.record) + value_bytes(key.record) - DEADLINE_BYTES
-        place = end - value_of(key.record)
-        _stretch(key, end, 0, DEADLINE_BYTES)
-        memset(value_of(key.record) + place, 0, DEADLINE_BYTES)
-    _set_count(key.record, count + 1, has_deadlines)
+    write_item(write_item(value_of(key.record) + position, name, size), text, text_size)
+    if has_expiries:
+        end = value_of(key.record) + value_bytes(key.record) - EXPIRY_BYTES
+        position = end - value_of(key.record)
+        _stretch(key, end, 0, EXPIRY_BYTES)
+        memset(value_of(key.record) + position, 0, EXPIRY_BYTES)
+    _set_count(key.record, count + 1, has_expiries)
 
 
-cdef void _remove_small(Key* key, const char* item, size_t place) noexcept nogil:
-    """Removes the field at `item`, whose index is `place`."""
+cdef void _remove_small(Key* key, const char* item, size_t position) noexcept nogil:
+    """Removes the field at `item`, whose index is `position`."""
     cdef size_t start = item - value_of(key.record), count
-    if has_small_deadlines(key.record):
-        _time_small(key, place, 0)
-    if has_small_deadlines(key.record):
-        _stretch(key, items_end(key.record) + DEADLINE_BYTES * place, DEADLINE_BYTES, 0)
+    if has_small_expiries(key.record):
+        _time_small(key, position, 0)
+    if has_small_expiries(key.record):
+        _stretch(key, items_end(key.record) + EXPIRY_BYTES * position, EXPIRY_BYTES, 0)
     count = small_count(key.record)
     item = value_of(key.record) + start
-    _set_count(key.record, count - 1, has_small_deadlines(key.record))
+    _set_count(key.record, count - 1, has_small_expiries(key.record))
     _stretch(key, item, skip_item(skip_item(item)) - item, 0)
 
 
@@ -184,21 +184,21 @@ cdef void _remove_small(Key* key, const char* item, size_t place) noexcept nogil
 
 
 cdef bint set_field(
-    Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_deadline
+    Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil:
-    """Sets a field's value, and clears its deadline unless `keeps_deadline`. Returns whether it is new.
+    """Sets a field's value, and clears its deadline unless `keeps_expiry`. Returns whether it is new.
 
     A hash that exceeds the limits becomes a big one.
     """
     cdef const char* item
     cdef const char* old
-    cdef size_t place, start, gone, more
+    cdef size_t position, start, gone, more
     if is_big(key.record):
-        return _set_big(big_hash(key.record), name, size, text, text_size, keeps_deadline)
+        return _set_big(big_hash(key.record), name, size, text, text_size, keeps_expiry)
     if <int64_t> size > limits.hash_value or <int64_t> text_size > limits.hash_value:
         make_big(key)
-        return _set_big(big_hash(key.record), name, size, text, text_size, keeps_deadline)
-    item = find_name(first_item(key.record), items_end(key.record), name, size, &place)
+        return _set_big(big_hash(key.record), name, size, text, text_size, keeps_expiry)
+    item = find_name(first_item(key.record), items_end(key.record), name, size, &position)
     if item == NULL:
         _add_small(key, name, size, text, text_size)
     else:
@@ -207,15 +207,15 @@ cdef bint set_field(
         if gone != more:
             _stretch(key, old, gone, more)
         write_item(value_of(key.record) + start, text, text_size)
-        if not keeps_deadline and has_small_deadlines(key.record):
-            _time_small(key, place, 0)
+        if not keeps_expiry and has_small_expiries(key.record):
+            _time_small(key, position, 0)
     if <int64_t> small_count(key.record) > limits.hash_entries:
         make_big(key)
     return item == NULL
 
 
 cdef bint _set_big(
-    BigHash* hash, const char* name, size_t size, const char* text, size_t text_size, bint keeps_deadline
+    BigHash* hash, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil:
     cdef uint64_t hashed = hash_of(name, size)
     cdef uint64_t* entry = find(&hash.table, name, size, hashed)
@@ -223,53 +223,53 @@ cdef bint _set_big(
     cdef char* record
     if entry == NULL or not record_at(entry)[0] & TIMED:
         return store_at(&hash.table, entry, name, size, hashed, STRING, text, text_size)
-    deadline_ms = deadline_of(record_at(entry))
+    deadline_ms = expiry_of(record_at(entry))
     take_entry(&hash.expiring, record_at(entry), <double> deadline_ms)
-    record = new_record(name, size, STRING, text, text_size, deadline_ms if keeps_deadline else 0, NULL)
+    record = new_record(name, size, STRING, text, text_size, deadline_ms if keeps_expiry else 0, NULL)
     replace(entry, record)
-    if keeps_deadline:
+    if keeps_expiry:
         add_entry(&hash.expiring, record, <double> deadline_ms)
     return False
 
 
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
     """False if the field is missing. `name` may point into the hash."""
-    cdef size_t place
+    cdef size_t position
     cdef const char* item
     cdef uint64_t hashed
     cdef uint64_t* entry
     cdef BigHash* hash
     if not is_big(key.record):
-        item = find_name(first_item(key.record), items_end(key.record), name, size, &place)
+        item = find_name(first_item(key.record), items_end(key.record), name, size, &position)
         if item == NULL:
             return False
-        _remove_small(key, item, place)
+        _remove_small(key, item, position)
         return True
     hash, hashed = big_hash(key.record), hash_of(name, size)
     entry = find(&hash.table, name, size, hashed)
     if entry == NULL:
         return False
     if record_at(entry)[0] & TIMED:
-        take_entry(&hash.expiring, record_at(entry), <double> deadline_of(record_at(entry)))
+        take_entry(&hash.expiring, record_at(entry), <double> expiry_of(record_at(entry)))
     free_record(take(&hash.table, name, size, hashed))
     return True
 
 
-cdef void set_field_deadline(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil:
+cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil:
     """Sets the deadline of an existing field; 0 removes the deadline."""
-    cdef size_t place = 0
+    cdef size_t position = 0
     cdef uint64_t* entry
     cdef char* record
     cdef BigHash* hash
     if not is_big(key.record):
-        find_name(first_item(key.record), items_end(key.record), name, size, &place)
-        _time_small(key, place, deadline_ms)
+        find_name(first_item(key.record), items_end(key.record), name, size, &position)
+        _time_small(key, position, deadline_ms)
         return
     hash = big_hash(key.record)
     entry = find(&hash.table, name, size, hash_of(name, size))
     record = record_at(entry)
     if record[0] & TIMED:
-        take_entry(&hash.expiring, record, <double> deadline_of(record))
+        take_entry(&hash.expiring, record, <double> expiry_of(record))
     elif not deadline_ms:
         return
     record = timed_record(record, deadline_ms)
@@ -286,8 +286,8 @@ cdef void make_big(Key* key) noexcept nogil:
     open_cursor(&cursor, key.record, 0)
     while next_field(&cursor, &field):
         put_new_field(hash, &field)
-    if has_small_deadlines(key.record):
-        order_deadlines(hash)
+    if has_small_expiries(key.record):
+        order_expiries(hash)
     replace(key.entry, changed_record(key.record, VALUE, <const char*> &hash, 8))
     key.record = record_at(key.entry)
 
@@ -315,17 +315,17 @@ cdef bint put_new_field(BigHash* hash, const Field* field) noexcept nogil:
     return True
 
 
-cdef void order_deadlines(BigHash* hash) noexcept nogil:
+cdef void order_expiries(BigHash* hash) noexcept nogil:
     """Builds the ranking of expiring fields, which so far are only in the table."""
     cdef Entry* entries = <Entry*> allocate(max(hash.table.count, 1) * sizeof(Entry))
-    cdef size_t bucket = 0, place = 0
+    cdef size_t bucket = 0, position = 0
     cdef Py_ssize_t count = 0
-    cdef char* record = following(&hash.table, &bucket, &place)
+    cdef char* record = following(&hash.table, &bucket, &position)
     while record != NULL:
         if record[0] & TIMED:
-            entries[count].score, entries[count].record = <double> deadline_of(record), record
+            entries[count].score, entries[count].record = <double> expiry_of(record), record
             count += 1
-        record = following(&hash.table, &bucket, &place)
+        record = following(&hash.table, &bucket, &position)
     sort_entries(entries, count)
     fill(&hash.expiring, entries, count)
     free(entries)
@@ -337,7 +337,7 @@ cdef void order_deadlines(BigHash* hash) noexcept nogil:
 cdef const char* _encoding(const char* record) noexcept nogil:
     if is_big(record):
         return b"hashtable"
-    return b"listpackex" if has_small_deadlines(record) else b"listpack"
+    return b"listpackex" if has_small_expiries(record) else b"listpack"
 
 
 cdef size_t _length(const char* record) noexcept nogil:
@@ -352,15 +352,15 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
 cdef Value* _copy(const Value* value) noexcept nogil:
     cdef const BigHash* hash = <const BigHash*> value
     cdef BigHash* other = new_hash()
-    cdef size_t bucket = 0, place = 0
-    cdef const char* record = following(&hash.table, &bucket, &place)
+    cdef size_t bucket = 0, position = 0
+    cdef const char* record = following(&hash.table, &bucket, &position)
     cdef Field field
     while record != NULL:
         _read(record, &field)
         put_new_field(other, &field)
-        record = following(&hash.table, &bucket, &place)
+        record = following(&hash.table, &bucket, &position)
     if hash.expiring.count:
-        order_deadlines(other)
+        order_expiries(other)
     return &other.head
 
 

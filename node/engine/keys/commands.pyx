@@ -8,11 +8,11 @@ from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 from libc.string cimport memcmp, strlen
 
 from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.disposal cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of
 from node.engine.records cimport note_of
-from node.engine.request cimport REFUSED, Key, Request
+from node.engine.request cimport FAILED, Key, Request
 from node.engine.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
@@ -32,11 +32,11 @@ cdef const char* IS_NOT_LFU = (
 
 cdef int _remove(Request request, int reason) noexcept nogil:
     cdef Key key
-    cdef int word, removed = 0, before = because(reason)
-    if request.count > 2:
-        request.approach_keys(1, 1)
-    for word in range(1, request.count):
-        if request.find(&key, word) or request.find_hidden(&key):
+    cdef int arg, removed = 0, before = because(reason)
+    if request.argc > 2:
+        request.prefetch_keys(1, 1)
+    for arg in range(1, request.argc):
+        if request.find(&key, arg) or request.find_hidden(&key):
             request.remove(&key)
             removed += 1
     because(before)
@@ -53,11 +53,11 @@ cdef int unlink(Request request) noexcept nogil:
 
 cdef int exists(Request request) noexcept nogil:
     cdef Key key
-    cdef int word, found = 0
-    if request.count > 2:
-        request.approach_keys(1, 1)
-    for word in range(1, request.count):
-        found += request.read(&key, word)
+    cdef int arg, found = 0
+    if request.argc > 2:
+        request.prefetch_keys(1, 1)
+    for arg in range(1, request.argc):
+        found += request.read(&key, arg)
     return request.reply_integer(found)
 
 
@@ -92,7 +92,7 @@ cdef int idletime(Request request) noexcept nogil:
     if not request.find(&key, 2):
         return request.reply_null()
     if request.db.uses.observed == FREQUENCIES:
-        return request.refuse(IS_LFU)
+        return request.reply_error(IS_LFU)
     if request.db.uses.observed == NOTHING:
         with gil:
             request.db.uses.on_asked()
@@ -104,7 +104,7 @@ cdef int freq(Request request) noexcept nogil:
     if not request.find(&key, 2):
         return request.reply_null()
     if request.db.uses.observed != FREQUENCIES:
-        return request.refuse(IS_NOT_LFU)
+        return request.reply_error(IS_NOT_LFU)
     return request.reply_integer(request.db.uses.frequency(note_of(key.record), request.now_ms))
 
 
@@ -114,8 +114,8 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
     cdef const char* type_before
     cdef bint is_there
     if not request.find(&source, 1):
-        request.refuse(b"ERR no such key")
-        return REFUSED
+        request.reply_error(b"ERR no such key")
+        return FAILED
     is_there = request.find(&target, 2)
     if target.record == source.record or (is_there and not replace):
         return False
@@ -131,22 +131,22 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
     return True
 
 
-cdef bint _database(Request request, int word, const char* refusal, int* index) noexcept nogil:
+cdef bint _database(Request request, int arg, const char* refusal, int* index) noexcept nogil:
     """Parses a database number; False if refused. In a cluster, a number above 0 gets the error `refusal`."""
     cdef int64_t number
     cdef size_t count
-    if not request.integer(word, &number):
+    if not request.integer(arg, &number):
         return False
     if not INT32_MIN <= number <= INT32_MAX:
-        request.refuse(b"ERR value is out of range, value must between -2147483648 and 2147483647")
+        request.reply_error(b"ERR value is out of range, value must between -2147483648 and 2147483647")
         return False
     if request.db.is_clustered and number > 0:
-        request.refuse(refusal)
+        request.reply_error(refusal)
         return False
     with gil:
         count = len(request.db.databases or [None])
     if not 0 <= number < <int64_t> count:
-        request.refuse(b"ERR DB index is out of range")
+        request.reply_error(b"ERR DB index is out of range")
         return False
     index[0] = <int> number
     return True
@@ -165,11 +165,11 @@ cdef int move(Request request) noexcept nogil:
     cdef int to, index = request.db.index
     cdef bint is_free
     if request.db.is_clustered:
-        return request.refuse(b"ERR MOVE is not allowed in cluster mode")
+        return request.reply_error(b"ERR MOVE is not allowed in cluster mode")
     if not _database(request, 2, b"", &to):
         return 0
     if to == index:
-        return request.refuse(SAME_OBJECT)
+        return request.reply_error(SAME_OBJECT)
     if _is_for_python(request, to):
         return 0
     if not request.find(&source, 1):
@@ -190,21 +190,21 @@ cdef int move(Request request) noexcept nogil:
 
 cdef int copy(Request request) noexcept nogil:
     cdef Key source, target
-    cdef int word = 3, index = request.db.index, to = index
+    cdef int arg = 3, index = request.db.index, to = index
     cdef const char* type_before
     cdef bint replace = False, is_done
-    while word < request.count:
-        if request.is_word(word, b"replace"):
+    while arg < request.argc:
+        if request.arg_is(arg, b"replace"):
             replace = True
-        elif request.is_word(word, b"db") and word + 1 < request.count:
-            word += 1
-            if not _database(request, word, b"ERR Copying to another database is not allowed in cluster mode", &to):
+        elif request.arg_is(arg, b"db") and arg + 1 < request.argc:
+            arg += 1
+            if not _database(request, arg, b"ERR Copying to another database is not allowed in cluster mode", &to):
                 return 0
         else:
-            return request.refuse_syntax()
-        word += 1
-    if to == index and request.sizes[1] == request.sizes[2] and not memcmp(request.words[1], request.words[2], request.sizes[1]):
-        return request.refuse(SAME_OBJECT)
+            return request.reply_syntax_error()
+        arg += 1
+    if to == index and request.sizes[1] == request.sizes[2] and not memcmp(request.argv[1], request.argv[2], request.sizes[1]):
+        return request.reply_error(SAME_OBJECT)
     if _is_for_python(request, to):
         return 0
     if not request.read(&source, 1):
@@ -225,61 +225,61 @@ cdef int copy(Request request) noexcept nogil:
 
 
 cdef int rename(Request request) noexcept nogil:
-    return 0 if _rename(request, True) == REFUSED else request.reply(b"+OK\r\n", 5)
+    return 0 if _rename(request, True) == FAILED else request.reply(b"+OK\r\n", 5)
 
 
 cdef int renamenx(Request request) noexcept nogil:
     cdef int is_done = _rename(request, False)
-    return 0 if is_done == REFUSED else request.reply_integer(is_done)
+    return 0 if is_done == FAILED else request.reply_integer(is_done)
 
 
 _OF_KEYS = {"group": "generic", "categories": ["keyspace"]}
 _SUMMED = {"tips": ("request_policy:multi_shard", "response_policy:agg_sum"), **_OF_KEYS}
 
 compiled(
-    whole(del_), b"DEL", "Removes keys; returns how many were removed.",
+    engine_handler(del_), b"DEL", "Removes keys; returns how many were removed.",
     arity=-2, since="1.0.0", flags=WRITE, keys=[keys(1, RM | DELETE)], complexity="O(N), N: elements of the values", **_SUMMED,
 )
 compiled(
-    whole(unlink), b"UNLINK", "Removes keys; returns how many were removed.",
+    engine_handler(unlink), b"UNLINK", "Removes keys; returns how many were removed.",
     arity=-2, since="4.0.0", flags=WRITE | FAST, keys=[keys(1, RM | DELETE)], complexity="O(N), N: keys", **_SUMMED,
 )
 compiled(
-    whole(exists), b"EXISTS", "Returns how many of the keys exist; a key given twice counts twice.",
+    engine_handler(exists), b"EXISTS", "Returns how many of the keys exist; a key given twice counts twice.",
     arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys", **_SUMMED,
 )
 compiled(
-    whole(exists), b"TOUCH", "Marks keys as accessed; returns how many of them exist.",
+    engine_handler(exists), b"TOUCH", "Marks keys as accessed; returns how many of them exist.",
     arity=-2, since="3.2.1", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys", **_SUMMED,
 )
 compiled(
-    whole(type_), b"TYPE", "Returns the type of the value of a key.",
+    engine_handler(type_), b"TYPE", "Returns the type of the value of a key.",
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **_OF_KEYS,
 )
 compiled(
-    whole(rename), b"RENAME", "Renames a key, replacing any key that has the new name.",
+    engine_handler(rename), b"RENAME", "Renames a key, replacing any key that has the new name.",
     arity=3, since="1.0.0", flags=WRITE, keys=[key_at(1, RW | ACCESS | DELETE), key_at(2, OW | UPDATE)], complexity="O(1)",
     **_OF_KEYS,
 )
 compiled(
-    whole(renamenx), b"RENAMENX", "Renames a key only if the new name is not in use.",
+    engine_handler(renamenx), b"RENAMENX", "Renames a key only if the new name is not in use.",
     arity=3, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE), key_at(2, OW | INSERT)],
     complexity="O(1)", **_OF_KEYS,
 )
 compiled(
-    whole(move), b"MOVE", "Moves a key to another database, if it does not exist there.",
+    engine_handler(move), b"MOVE", "Moves a key to another database, if it does not exist there.",
     arity=3, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | UPDATE)], complexity="O(1)", **_OF_KEYS,
 )
 compiled(
-    whole(copy), b"COPY", "Copies the value of a key, with its time to live, to another key.",
+    engine_handler(copy), b"COPY", "Copies the value of a key, with its time to live, to another key.",
     arity=-3, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RO | ACCESS), key_at(2, OW | UPDATE)],
     complexity="O(N), N: elements of the value", **_OF_KEYS,
 )
 for _handler, _name, _summary, _since in (
-    (whole(encoding), b"OBJECT|ENCODING", "Returns how the value of a key is stored.", "2.2.3"),
-    (whole(refcount), b"OBJECT|REFCOUNT", "Returns the number of references to the value of a key.", "2.2.3"),
-    (whole(idletime), b"OBJECT|IDLETIME", "Returns the number of seconds since a key was last used.", "2.2.3"),
-    (whole(freq), b"OBJECT|FREQ", "Returns how often a key is used, as a logarithmic counter that decays over time.", "4.0.0"),
+    (engine_handler(encoding), b"OBJECT|ENCODING", "Returns how the value of a key is stored.", "2.2.3"),
+    (engine_handler(refcount), b"OBJECT|REFCOUNT", "Returns the number of references to the value of a key.", "2.2.3"),
+    (engine_handler(idletime), b"OBJECT|IDLETIME", "Returns the number of seconds since a key was last used.", "2.2.3"),
+    (engine_handler(freq), b"OBJECT|FREQ", "Returns how often a key is used, as a logarithmic counter that decays over time.", "4.0.0"),
 ):
     compiled(
         _handler, _name, _summary, arity=3, since=_since, flags=READONLY, keys=[key_at(2, RO)], complexity="O(1)",

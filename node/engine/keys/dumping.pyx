@@ -7,7 +7,7 @@ Source: https://redis.io/commands/dump/
 from libc.string cimport memset
 
 from node.engine.buffer cimport reserve
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.files.value cimport append_footer, close_saving, save_value
 from node.engine.request cimport Key, Request
 from node.engine.values cimport Saving, big_bytes
@@ -36,7 +36,7 @@ cdef int dump(Request request) noexcept nogil:
 
 
 compiled(
-    whole(dump), b"DUMP", "Returns the value of a key, serialised for RESTORE.",
+    engine_handler(dump), b"DUMP", "Returns the value of a key, serialised for RESTORE.",
     arity=2, group="generic", since="2.6.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], categories=["keyspace"],
     tips=["nondeterministic_output"],
     complexity="O(N), N: bytes of the value",

@@ -8,11 +8,11 @@ Source: the pages of these commands; expire.c of Redis 7.2 for the order of chec
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.disposal cimport EXPIRED
-from node.engine.keys.removal cimport retell_lazy_removal
+from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.numbers cimport write_integer
-from node.engine.records cimport TIMED, deadline_of
+from node.engine.records cimport TIMED, expiry_of
 from node.engine.request cimport Key, Request
 
 from node.registry.keyspec import key as key_at
@@ -28,24 +28,24 @@ cdef enum:  # conditions; several may be given
 
 cdef bint _conditions(Request request, int* given) noexcept nogil:
     """Parses the options after the time; False if the request is refused."""
-    cdef int word
+    cdef int arg
     given[0] = 0
-    for word in range(3, request.count):
-        if request.is_word(word, b"nx"):
+    for arg in range(3, request.argc):
+        if request.arg_is(arg, b"nx"):
             given[0] |= NX
-        elif request.is_word(word, b"xx"):
+        elif request.arg_is(arg, b"xx"):
             given[0] |= XX
-        elif request.is_word(word, b"gt"):
+        elif request.arg_is(arg, b"gt"):
             given[0] |= GT
-        elif request.is_word(word, b"lt"):
+        elif request.arg_is(arg, b"lt"):
             given[0] |= LT
         else:
-            request.refuse_word(b"ERR Unsupported option ", word, b"")
+            request.reply_error_with_arg(b"ERR Unsupported option ", arg, b"")
             return False
     if given[0] & NX and given[0] != NX:
-        request.refuse(b"ERR NX and XX, GT or LT options at the same time are not compatible")
+        request.reply_error(b"ERR NX and XX, GT or LT options at the same time are not compatible")
     elif given[0] & GT and given[0] & LT:
-        request.refuse(b"ERR GT and LT options at the same time are not compatible")
+        request.reply_error(b"ERR GT and LT options at the same time are not compatible")
     else:
         return True
     return False
@@ -56,7 +56,7 @@ cdef bint _allowed(int given, const char* record, int64_t new_ms) noexcept nogil
     cdef int64_t old_ms
     if not record[0] & TIMED:
         return not given & (XX | GT)
-    old_ms = deadline_of(record)
+    old_ms = expiry_of(record)
     return not (given & NX or (given & GT and new_ms <= old_ms) or (given & LT and new_ms >= old_ms))
 
 
@@ -64,26 +64,26 @@ cdef int _expire(Request request, int64_t unit_ms, int64_t base_ms, const char* 
     cdef Key key
     cdef char[20] text
     cdef int64_t amount, deadline_ms
-    cdef int given, word
+    cdef int given, arg
     if not _conditions(request, &given) or not request.integer(2, &amount):
         return 0
     if not INT64_MIN // unit_ms <= amount <= (INT64_MAX - base_ms) // unit_ms:
-        return request.refuse(refusal)
+        return request.reply_error(refusal)
     deadline_ms = amount * unit_ms + base_ms
     if not request.find(&key, 1) or not _allowed(given, key.record, deadline_ms):
         return request.reply_integer(0)
     if request.is_over(deadline_ms):
         request.remove(&key)
-        retell_lazy_removal(request, &key, EXPIRED)
+        rewrite_lazy_removal(request, &key, EXPIRED)
         return request.reply_integer(1)
     request.set_deadline(&key, deadline_ms)
     request.changed(&key, c"g", b"expire")
-    request.retell(request.count)
-    request.retell_word(b"PEXPIREAT", 9)
-    request.retell_word(key.name, key.size)
-    request.retell_word(text, write_integer(text, deadline_ms))
-    for word in range(3, request.count):
-        request.retell_word(request.words[word], request.sizes[word])
+    request.rewrite(request.argc)
+    request.rewrite_arg(b"PEXPIREAT", 9)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(text, write_integer(text, deadline_ms))
+    for arg in range(3, request.argc):
+        request.rewrite_arg(request.argv[arg], request.sizes[arg])
     return request.reply_integer(1)
 
 
@@ -119,7 +119,7 @@ cdef int _reply_time(Request request, int64_t unit_ms, int64_t base_ms) noexcept
         return request.reply_integer(-2)
     if not key.record[0] & TIMED:
         return request.reply_integer(-1)
-    left_ms = max(deadline_of(key.record) - base_ms, 0)
+    left_ms = max(expiry_of(key.record) - base_ms, 0)
     return request.reply_integer(left_ms // unit_ms + (2 * (left_ms % unit_ms) >= unit_ms))  # to the nearest unit
 
 
@@ -143,27 +143,27 @@ _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "complexity": "O(1)"
 _CHANGES = {"arity": -3, "flags": WRITE | FAST, "keys": [key_at(1, RW | UPDATE)], **_OF_KEYS}
 _TELLS = {"arity": 2, "flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], **_OF_KEYS}
 
-compiled(whole(expire), b"EXPIRE", "Sets the time to live of a key in seconds.", since="1.0.0", **_CHANGES)
-compiled(whole(pexpire), b"PEXPIRE", "Sets the time to live of a key in milliseconds.", since="2.6.0", **_CHANGES)
-compiled(whole(expireat), b"EXPIREAT", "Sets when a key expires, as Unix time in seconds.", since="1.2.0", **_CHANGES)
-compiled(whole(pexpireat), b"PEXPIREAT", "Sets when a key expires, as Unix time in milliseconds.", since="2.6.0", **_CHANGES)
+compiled(engine_handler(expire), b"EXPIRE", "Sets the time to live of a key in seconds.", since="1.0.0", **_CHANGES)
+compiled(engine_handler(pexpire), b"PEXPIRE", "Sets the time to live of a key in milliseconds.", since="2.6.0", **_CHANGES)
+compiled(engine_handler(expireat), b"EXPIREAT", "Sets when a key expires, as Unix time in seconds.", since="1.2.0", **_CHANGES)
+compiled(engine_handler(pexpireat), b"PEXPIREAT", "Sets when a key expires, as Unix time in milliseconds.", since="2.6.0", **_CHANGES)
 compiled(
-    whole(persist), b"PERSIST", "Removes the time to live from a key.",
+    engine_handler(persist), b"PERSIST", "Removes the time to live from a key.",
     arity=2, since="2.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], **_OF_KEYS,
 )
 compiled(
-    whole(ttl), b"TTL", "Returns the time to live of a key in seconds; -1 when it has none, -2 when there is no key.",
+    engine_handler(ttl), b"TTL", "Returns the time to live of a key in seconds; -1 when it has none, -2 when there is no key.",
     since="1.0.0", tips=["nondeterministic_output"], **_TELLS,
 )
 compiled(
-    whole(pttl), b"PTTL", "Returns the time to live of a key in milliseconds; -1 when it has none, -2 when there is no key.",
+    engine_handler(pttl), b"PTTL", "Returns the time to live of a key in milliseconds; -1 when it has none, -2 when there is no key.",
     since="2.6.0", tips=["nondeterministic_output"], **_TELLS,
 )
 compiled(
-    whole(expiretime), b"EXPIRETIME",
+    engine_handler(expiretime), b"EXPIRETIME",
     "Returns when a key expires, as Unix time in seconds; -1 for never, -2 when there is no key.", since="7.0.0", **_TELLS,
 )
 compiled(
-    whole(pexpiretime), b"PEXPIRETIME",
+    engine_handler(pexpiretime), b"PEXPIRETIME",
     "Returns when a key expires, as Unix time in milliseconds; -1 for never, -2 when there is no key.", since="7.0.0", **_TELLS,
 )

@@ -4,11 +4,11 @@ from node.engine.disposal cimport may_wait
 from node.engine.request cimport Key, Request
 
 
-cdef inline void retell_lazy_removal(Request request, const Key* key, int reason) noexcept nogil:
+cdef inline void rewrite_lazy_removal(Request request, const Key* key, int reason) noexcept nogil:
     """Propagates UNLINK instead of the request if lazy freeing is on for this reason, else DEL."""
     if not may_wait(reason):
-        request.retell_removal(key)
+        request.rewrite_as_del(key)
         return
-    request.retell(2)
-    request.retell_word(b"UNLINK", 6)
-    request.retell_word(key.name, key.size)
+    request.rewrite(2)
+    request.rewrite_arg(b"UNLINK", 6)
+    request.rewrite_arg(key.name, key.size)

@@ -16,18 +16,18 @@ from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memset
 
 from node.engine.files.crc64 cimport sum_of
-from node.engine.keyspace.field_expiry cimport put_deadline
+from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.buffer cimport Buffer, append, reserve
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.disposal cimport REPLACED
 from node.engine.files.reading cimport Input, unsigned_at
 from node.engine.files.value cimport (
     CODE_MAX, FOOTER_BYTES, PORTABLE_VERSION, STRING_CODE, Content, append_footer, close_loaded, close_saving, code_of,
     drop_content, is_known, is_valkeys_version, is_version, load_value, save_value,
 )
-from node.engine.hashes.common cimport retell_deadline
+from node.engine.hashes.common cimport rewrite_expiry
 from node.engine.hashes.value cimport Cursor, Field, next_field, open_cursor
-from node.engine.keys.removal cimport retell_lazy_removal
+from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.keys.value cimport adopt
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport (
@@ -64,39 +64,39 @@ cdef Options _told  # the options of the last request
 cdef bint _read_options(Request request, Options* options) noexcept nogil:
     """Parses the options after the payload; False if the request is refused."""
     global _told
-    cdef int word = 4
+    cdef int arg = 4
     options.replaces = options.is_absolute = False
     options.idle_s = options.frequency = -1
-    while word < request.count:
-        if request.is_word(word, b"replace"):
+    while arg < request.argc:
+        if request.arg_is(arg, b"replace"):
             options.replaces = True
-        elif request.is_word(word, b"absttl"):
+        elif request.arg_is(arg, b"absttl"):
             options.is_absolute = True
-        elif word + 1 < request.count and request.is_word(word, b"idletime") and options.frequency < 0:
-            word += 1
-            if not request.integer(word, &options.idle_s):
+        elif arg + 1 < request.argc and request.arg_is(arg, b"idletime") and options.frequency < 0:
+            arg += 1
+            if not request.integer(arg, &options.idle_s):
                 return False
             if options.idle_s < 0:
-                return request.refuse(b"ERR Invalid IDLETIME value, must be >= 0")
-        elif word + 1 < request.count and request.is_word(word, b"freq") and options.idle_s < 0:
-            word += 1
-            if not request.integer(word, &options.frequency):
+                return request.reply_error(b"ERR Invalid IDLETIME value, must be >= 0")
+        elif arg + 1 < request.argc and request.arg_is(arg, b"freq") and options.idle_s < 0:
+            arg += 1
+            if not request.integer(arg, &options.frequency):
                 return False
             if not 0 <= options.frequency <= 255:
-                return request.refuse(b"ERR Invalid FREQ value, must be >= 0 and <= 255")
+                return request.reply_error(b"ERR Invalid FREQ value, must be >= 0 and <= 255")
         else:
-            return request.refuse_syntax()
-        word += 1
+            return request.reply_syntax_error()
+        arg += 1
     _told = options[0]
     return True
 
 
-cdef bint _read_deadline(Request request, const Options* options, int64_t* deadline_ms) noexcept nogil:
+cdef bint _read_expiry(Request request, const Options* options, int64_t* deadline_ms) noexcept nogil:
     """Converts the TTL argument to a deadline, 0 for none; False if the request is refused."""
     if not request.integer(2, deadline_ms):
         return False
     if deadline_ms[0] < 0 or (not options.is_absolute and deadline_ms[0] > INT64_MAX - request.now_ms):
-        return request.refuse(b"ERR Invalid TTL value, must be >= 0")
+        return request.reply_error(b"ERR Invalid TTL value, must be >= 0")
     if deadline_ms[0] and not options.is_absolute:
         deadline_ms[0] += request.now_ms
     return True
@@ -104,7 +104,7 @@ cdef bint _read_deadline(Request request, const Options* options, int64_t* deadl
 
 cdef bint _load(Request request, Loaded* value, Content* content) noexcept nogil:
     """Reads the payload; False for one that is not ordinary."""
-    cdef const unsigned char* start = <const unsigned char*> request.words[3]
+    cdef const unsigned char* start = <const unsigned char*> request.argv[3]
     cdef size_t size = request.sizes[3]
     cdef Input data
     cdef uint64_t version, checksum
@@ -127,17 +127,17 @@ cdef bint _load(Request request, Loaded* value, Content* content) noexcept nogil
 cdef void _put(Request request, Key* key, const Content* content, int64_t due_ms) noexcept nogil:
     request.put(key, content.kind, content.start, content.size)
     if due_ms:
-        put_deadline(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
+        put_expiry(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
 
 
-cdef bint _make_portable(Request request, const Key* key, bint has_deadlines, Saving* to) noexcept nogil:
+cdef bint _make_portable(Request request, const Key* key, bint has_expiries, Saving* to) noexcept nogil:
     """Writes a payload that every server can read to `to`; False if the request's payload already is one."""
-    cdef const char* payload = request.words[3]
+    cdef const char* payload = request.argv[3]
     cdef size_t size = request.sizes[3] - FOOTER_BYTES
-    if not has_deadlines and unsigned_at(<const unsigned char*> payload + size, 2) <= PORTABLE_VERSION:
+    if not has_expiries and unsigned_at(<const unsigned char*> payload + size, 2) <= PORTABLE_VERSION:
         return False
     to.reader = FOR_ALL
-    if has_deadlines or <unsigned char> payload[0] > CODE_MAX:
+    if has_expiries or <unsigned char> payload[0] > CODE_MAX:
         reserve(&to.out, 1)
         to.out.size = 1
         code = save_value(key.record, to)
@@ -148,34 +148,34 @@ cdef bint _make_portable(Request request, const Key* key, bint has_deadlines, Sa
     return True
 
 
-cdef void _retell(Request request, const Key* key, const Options* options, int64_t deadline_ms, const Buffer* payload) noexcept nogil:
+cdef void _rewrite(Request request, const Key* key, const Options* options, int64_t deadline_ms, const Buffer* payload) noexcept nogil:
     """Propagates the request with an absolute time and this payload."""
     cdef char[20] digits
     cdef bint adds = deadline_ms and not options.is_absolute
-    cdef int word
-    request.retell(request.count + adds)
-    request.retell_word(request.words[0], request.sizes[0])
-    request.retell_word(key.name, key.size)
-    request.retell_word(digits, write_integer(digits, deadline_ms))
-    request.retell_word(payload.start, payload.size)
-    for word in range(4, request.count):
-        request.retell_word(request.words[word], request.sizes[word])
+    cdef int arg
+    request.rewrite(request.argc + adds)
+    request.rewrite_arg(request.argv[0], request.sizes[0])
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(digits, write_integer(digits, deadline_ms))
+    request.rewrite_arg(payload.start, payload.size)
+    for arg in range(4, request.argc):
+        request.rewrite_arg(request.argv[arg], request.sizes[arg])
     if adds:
-        request.retell_word(b"ABSTTL", 6)
+        request.rewrite_arg(b"ABSTTL", 6)
 
 
-cdef void _retell_fields(Request request, const Key* key) noexcept nogil:
+cdef void _rewrite_fields(Request request, const Key* key) noexcept nogil:
     """Propagates the deadlines of the hash's fields."""
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, key.record, 0)
     while next_field(&cursor, &field):
         if field.deadline_ms:
-            retell_deadline(request, key, field.deadline_ms, 1)
-            request.retell_word(field.name, field.name_size)
+            rewrite_expiry(request, key, field.deadline_ms, 1)
+            request.rewrite_arg(field.name, field.name_size)
 
 
-cdef void _tell(Request request, const Key* key, const Options* options, int64_t deadline_ms, bint has_deadlines) noexcept nogil:
+cdef void _tell(Request request, const Key* key, const Options* options, int64_t deadline_ms, bint has_expiries) noexcept nogil:
     """Rewrites the request for propagation, unless it can be propagated as it is."""
     cdef Saving saving
     cdef Buffer payload
@@ -184,14 +184,14 @@ cdef void _tell(Request request, const Key* key, const Options* options, int64_t
     if _ready.record != NULL:
         payload, is_other = _ready.portable, _ready.is_other
     else:
-        is_other = _make_portable(request, key, has_deadlines, &saving)
+        is_other = _make_portable(request, key, has_expiries, &saving)
         payload = saving.out
         if not is_other:
-            payload.start, payload.size = <char*> request.words[3], request.sizes[3]
+            payload.start, payload.size = <char*> request.argv[3], request.sizes[3]
     if is_other or (deadline_ms and not options.is_absolute):
-        _retell(request, key, options, deadline_ms, &payload)
-        if has_deadlines:
-            _retell_fields(request, key)
+        _rewrite(request, key, options, deadline_ms, &payload)
+        if has_expiries:
+            _rewrite_fields(request, key)
     close_saving(&saving)
 
 
@@ -207,8 +207,8 @@ cdef int restore(Request request) noexcept nogil:
         return 0
     is_there = request.find(&key, 1)
     if is_there and not options.replaces:
-        return request.refuse(b"BUSYKEY Target key name already exists.")
-    if not _read_deadline(request, &options, &deadline_ms):
+        return request.reply_error(b"BUSYKEY Target key name already exists.")
+    if not _read_expiry(request, &options, &deadline_ms):
         return 0
     memset(&value, 0, sizeof(Loaded))
     if not is_ready and (request.noted or not _load(request, &value, &content)):
@@ -220,7 +220,7 @@ cdef int restore(Request request) noexcept nogil:
             drop_content(&content)
         if is_there:
             request.remove(&key)
-            retell_lazy_removal(request, &key, REPLACED)
+            rewrite_lazy_removal(request, &key, REPLACED)
     else:
         type_before = request.type_before(&key)
         if is_there:
@@ -282,7 +282,7 @@ for _name, _group, _since, _flags in (
     (b"RESTORE", "generic", "2.6.0", WRITE | DENYOOM), (b"RESTORE-ASKING", "server", "3.0.0", WRITE | DENYOOM | ASKING),
 ):
     compiled(
-        whole(restore), _name, "Creates a key from a DUMP payload.",
+        engine_handler(restore), _name, "Creates a key from a DUMP payload.",
         arity=-4, group=_group, since=_since, flags=_flags, keys=[key_at(1, OW | UPDATE)], categories=["keyspace", "dangerous"],
         complexity="O(N), N: bytes of the payload; O(N log N) for sorted sets", waits=True,
     )

@@ -7,7 +7,7 @@ are not counted.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.memory cimport allocated_bytes
 from node.engine.records cimport TIMED, big_value, is_big, record_bytes
 from node.engine.request cimport Key, Request
@@ -22,7 +22,7 @@ cdef enum:
     DUE_BYTES = 10  # per entry in the index of deadlines, including spare capacity
 
 
-cdef size_t _place_bytes(const Table* table, uint64_t hashed) noexcept nogil:
+cdef size_t _position_bytes(const Table* table, uint64_t hashed) noexcept nogil:
     """A key's share of the table itself, including spare capacity."""
     return allocated_bytes(bucket_of(table, hashed)) // max(bucket_of(table, hashed).count, 1)
 
@@ -30,18 +30,18 @@ cdef size_t _place_bytes(const Table* table, uint64_t hashed) noexcept nogil:
 cdef int usage(Request request) noexcept nogil:
     cdef int64_t samples = SAMPLES_USUAL
     cdef size_t total
-    cdef int word
+    cdef int arg
     cdef Key key
-    for word in range(3, request.count, 2):
-        if word + 1 == request.count or not request.is_word(word, b"samples"):
-            return request.refuse_syntax()
-        if not request.integer(word + 1, &samples):
+    for arg in range(3, request.argc, 2):
+        if arg + 1 == request.argc or not request.arg_is(arg, b"samples"):
+            return request.reply_syntax_error()
+        if not request.integer(arg + 1, &samples):
             return 0
         if samples < 0:
-            return request.refuse_syntax()
+            return request.reply_syntax_error()
     if not request.find(&key, 2):
         return request.reply_null()
-    total = record_bytes(key.record) + _place_bytes(key.table, key.hashed)
+    total = record_bytes(key.record) + _position_bytes(key.table, key.hashed)
     if is_big(key.record):
         total += big_value(key.record).type.bytes(big_value(key.record), samples)
     if key.record[0] & TIMED:
@@ -50,7 +50,7 @@ cdef int usage(Request request) noexcept nogil:
 
 
 compiled(
-    whole(usage), b"MEMORY|USAGE", "Estimates the memory used by a key and its value, in bytes.",
+    engine_handler(usage), b"MEMORY|USAGE", "Estimates the memory used by a key and its value, in bytes.",
     arity=-3, group="server", since="4.0.0", flags=READONLY, keys=[key_at(2, RO)], complexity="O(N), N: elements sampled",
     categories=[],
 )

@@ -3,9 +3,9 @@
 
 from libc.stdint cimport int64_t
 
-from node.engine.keyspace.field_expiry cimport put_deadline
+from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.records cimport (
-    EDITED, INTEGER, KIND, STRING, TIMED, TYPE, big_value, deadline_of, is_big, share_value, value_bytes, value_of,
+    EDITED, INTEGER, KIND, STRING, TIMED, TYPE, big_value, expiry_of, is_big, share_value, value_bytes, value_of,
 )
 from node.engine.strings.value cimport is_string
 from node.engine.values cimport Value, part_due_ms, type_of
@@ -26,7 +26,7 @@ cdef const char* encoding_of(const char* record) noexcept nogil:
 
 cdef void adopt(Request request, Key* key, const char* record, bint copies) noexcept nogil:
     """Gives the key the value and deadline of another record. A big value is shared, unless `copies`."""
-    cdef int64_t deadline_ms = deadline_of(record) if record[0] & TIMED else 0, due_ms = part_due_ms(record)
+    cdef int64_t deadline_ms = expiry_of(record) if record[0] & TIMED else 0, due_ms = part_due_ms(record)
     cdef int kind = record[0] & (KIND | TYPE)
     cdef Value* copied
     if copies and is_big(record):
@@ -38,4 +38,4 @@ cdef void adopt(Request request, Key* key, const char* record, bint copies) noex
     if deadline_ms:
         request.set_deadline(key, deadline_ms)
     if due_ms:
-        put_deadline(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
+        put_expiry(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)

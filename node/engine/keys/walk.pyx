@@ -15,13 +15,13 @@ from libc.string cimport memchr, memcmp, memcpy, strlen
 
 from cpython.bytearray cimport PyByteArray_AS_STRING
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.crc16 cimport slot_of, tag_of
 from node.engine.glob cimport matches
 from node.engine.memory cimport free
 from node.engine.numbers cimport write_integer
 from node.engine.random cimport below, next_random
-from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of
+from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.request cimport Key, Request
 from node.engine.scan cimport (
     Records, Scan, is_wanted, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor, scan_table,
@@ -45,7 +45,7 @@ cdef enum:
 
 cdef bint _is_over(Request request, const char* record) noexcept nogil:
     """Whether the record's deadline has passed."""
-    return record[0] & TIMED and deadline_of(record) <= request.now_ms
+    return record[0] & TIMED and expiry_of(record) <= request.now_ms
 
 
 cdef bint _is_gone(Request request, char* record) noexcept nogil:
@@ -105,7 +105,7 @@ cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* foun
 
 cdef int _slot_asked(Request request, const Scan* asked) noexcept nogil:
     """The only slot whose keys can match; -1 if several can."""
-    return _only_slot(request.words[asked.pattern], request.sizes[asked.pattern]) if asked.pattern else -1
+    return _only_slot(request.argv[asked.pattern], request.sizes[asked.pattern]) if asked.pattern else -1
 
 
 cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcept nogil:
@@ -117,7 +117,7 @@ cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcep
         record = found.records[at]
         if not is_wanted(request, asked, key_of(record), key_bytes(record)):
             continue
-        if asked.type_name and not request.is_word(asked.type_name, type_name(record)):
+        if asked.type_name and not request.arg_is(asked.type_name, type_name(record)):
             continue
         if not _is_gone(request, record):
             request.reply_bulk(key_of(record), key_bytes(record))
@@ -136,7 +136,7 @@ cdef int scan(Request request) noexcept nogil:
     only = _slot_asked(request, &asked)
     if only > <int> (asked.cursor & (SLOTS - 1)):
         asked.cursor = only
-    found.records, found.size, found.room = NULL, 0, 0
+    found.records, found.size, found.capacity = NULL, 0, 0
     reply_cursor(request, _gather(request, &asked, only + 1 if only >= 0 else SLOTS, &found))
     return _reply_keys(request, &asked, &found)
 
@@ -175,16 +175,16 @@ cdef int _reply_cursor_in_cluster(Request request, const char* mark, size_t mark
 
 cdef bint _read_cluster_cursor(Request request, Scan* asked) noexcept nogil:
     """Parses the cursor into a slot and a position in it; False if the request is refused."""
-    cdef const char* text = request.words[1]
+    cdef const char* text = request.argv[1]
     cdef const char* end = text + request.sizes[1]
     cdef const char* tag = <const char*> memchr(text, c"-", end - text)
     cdef const char* number = <const char*> memchr(tag + 1, c"-", end - tag - 1) if tag != NULL else NULL
     cdef int slot = slot_of(text, end - text)
     if number == NULL or number + 1 == end or not read_number(number + 1, end - number - 1, &asked.cursor) or number[1] == c"-":
-        request.refuse(b"ERR Invalid cursor")
+        request.reply_error(b"ERR Invalid cursor")
         return False
     if asked.slot >= 0 and asked.slot != slot:
-        request.refuse(b"ERR Cursor slot mismatch with SLOT argument")
+        request.reply_error(b"ERR Cursor slot mismatch with SLOT argument")
         return False
     if tag - text != MARK_BYTES or memcmp(text, _mark, MARK_BYTES) or <int> (asked.cursor & (SLOTS - 1)) != slot:
         asked.cursor = slot
@@ -209,12 +209,12 @@ cdef int clusterscan(Request request) noexcept nogil:
         if request.db.readable is not None:
             readable = PyByteArray_AS_STRING(request.db.readable)
     if readable == NULL:
-        return request.refuse(b"ERR This instance has cluster support disabled")
+        return request.reply_error(b"ERR This instance has cluster support disabled")
     if not read_options_of_clusters(request, 2, &asked):
         return 0
-    found.records, found.size, found.room = NULL, 0, 0
+    found.records, found.size, found.capacity = NULL, 0, 0
     only = _slot_asked(request, &asked)
-    if request.sizes[1] == 1 and request.words[1][0] == c"0":
+    if request.sizes[1] == 1 and request.argv[1][0] == c"0":
         slot = -1  # a new scan: the returned cursor routes the client to the first node
     elif _read_cluster_cursor(request, &asked):
         slot = asked.cursor & (SLOTS - 1)
@@ -237,7 +237,7 @@ cdef int clusterscan(Request request) noexcept nogil:
 
 
 cdef int keys(Request request) noexcept nogil:
-    cdef const char* pattern = request.words[1]
+    cdef const char* pattern = request.argv[1]
     cdef size_t size = request.sizes[1], index, place, begin = request.out_bytes
     cdef int only = _only_slot(pattern, size)
     cdef int slot = _next_slot(request, max(only, 0), SLOTS), end = only + 1 if only >= 0 else SLOTS
@@ -252,7 +252,7 @@ cdef int keys(Request request) noexcept nogil:
             record = following(request.table_of(slot), &index, &place)
             if record == NULL:
                 break
-            if record[0] & TIMED and deadline_of(record) <= now_ms:
+            if record[0] & TIMED and expiry_of(record) <= now_ms:
                 continue
             if wants_all or matches(pattern, size, key_of(record), key_bytes(record), False):
                 request.reply_bulk(key_of(record), key_bytes(record))
@@ -315,29 +315,29 @@ cdef int dbsize(Request request) noexcept nogil:
 _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "flags": READONLY, "keys": []}
 
 compiled(
-    whole(scan), b"SCAN", "Returns a batch of keys, and the cursor for the next call.",
+    engine_handler(scan), b"SCAN", "Returns a batch of keys, and the cursor for the next call.",
     arity=-2, since="2.8.0", complexity="O(1) per call, O(N) for a full scan, N: keys",
     tips=["nondeterministic_output", "request_policy:special", "response_policy:special"], **_OF_KEYS,
 )
 compiled(
-    whole(clusterscan), b"CLUSTERSCAN",
+    engine_handler(clusterscan), b"CLUSTERSCAN",
     "Scans a whole cluster: returns a batch of keys, and a cursor that routes the next call to the right node.",
     arity=-2, group="cluster", since="9.1.0", flags=READONLY, keys=[key_at(1, KeyFlag.NOT_KEY)],
     complexity="O(1) per call, O(N) for a full scan, N: keys", categories=["keyspace"],
     tips=["nondeterministic_output", "request_policy:special", "response_policy:special"],
 )
 compiled(
-    whole(keys), b"KEYS", "Returns all keys that match a pattern.",
+    engine_handler(keys), b"KEYS", "Returns all keys that match a pattern.",
     arity=2, group="generic", since="1.0.0", flags=READONLY, keys=[], complexity="O(N), N: keys in the database",
     categories=["keyspace", "dangerous"], tips=["request_policy:all_shards", "nondeterministic_output_order"],
 )
 compiled(
-    whole(randomkey), b"RANDOMKEY", "Returns a random key.",
+    engine_handler(randomkey), b"RANDOMKEY", "Returns a random key.",
     arity=1, since="1.0.0", complexity="O(1)",
     tips=["request_policy:all_shards", "response_policy:special", "nondeterministic_output"], **_OF_KEYS,
 )
 compiled(
-    whole(dbsize), b"DBSIZE", "Returns the number of keys in the selected database.",
+    engine_handler(dbsize), b"DBSIZE", "Returns the number of keys in the selected database.",
     arity=1, group="server", since="1.0.0", flags=READONLY | FAST, keys=[], complexity="O(1)", categories=["keyspace"],
     tips=["request_policy:all_shards", "response_policy:agg_sum"],
 )

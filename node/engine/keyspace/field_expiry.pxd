@@ -22,22 +22,22 @@ cdef class Deadlines:
     cdef readonly Table at  # key to Unix time in milliseconds
     cdef Due* _heap
     cdef size_t _size
-    cdef size_t _room
+    cdef size_t _capacity
 
     cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil
     cdef bint remove(self, const char* key, size_t size, uint64_t hashed) noexcept nogil
     cdef void _push(self, int64_t ms, uint64_t hashed) noexcept nogil
-    cdef void _reserve(self, size_t room) noexcept nogil
+    cdef void _reserve(self, size_t capacity) noexcept nogil
     cdef void _sink(self, size_t at) noexcept nogil
     cdef void _pop(self) noexcept nogil
     cdef void _refill(self) noexcept nogil
     cdef char* _top(self) noexcept
 
 
-cdef inline void put_deadline(object deadlines, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
+cdef inline void put_expiry(object deadlines, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
     """Calls `Deadlines.put` on an untyped object, without needing the GIL."""
     (<Deadlines> _borrowed(deadlines)).put(key, size, hashed, deadline_ms)
 
 
-cdef inline void take_deadline(object deadlines, const char* key, size_t size, uint64_t hashed) noexcept nogil:
+cdef inline void take_expiry(object deadlines, const char* key, size_t size, uint64_t hashed) noexcept nogil:
     (<Deadlines> _borrowed(deadlines)).remove(key, size, hashed)

@@ -18,7 +18,7 @@ from node.engine.records cimport INTEGER, free_record, integer_of, key_bytes, ke
 from node.engine.table cimport find, find_hashed, following, hash_of, insert, record_at, take
 
 cdef enum:
-    FIRST_ROOM = 8
+    FIRST_CAPACITY = 8
     STALE_MIN = 64  # a smaller heap is never worth rebuilding
 
 
@@ -100,11 +100,11 @@ cdef class Deadlines:
 
     cdef void _push(self, int64_t ms, uint64_t hashed) noexcept nogil:
         cdef size_t at = self._size, above
-        if at == self._room:
+        if at == self._capacity:
             if at > STALE_MIN and at > 2 * <size_t> self.at.data.count:
                 self._refill()
                 return
-            self._reserve(at * 2 if at else FIRST_ROOM)
+            self._reserve(at * 2 if at else FIRST_CAPACITY)
         self._size += 1
         while at:
             above = (at - 1) // 2
@@ -115,10 +115,10 @@ cdef class Deadlines:
         self._heap[at].ms = ms
         self._heap[at].hashed = hashed
 
-    cdef void _reserve(self, size_t room) noexcept nogil:
-        if room > self._room:
-            self._heap = <Due*> resized(self._heap, room * sizeof(Due))
-            self._room = room
+    cdef void _reserve(self, size_t capacity) noexcept nogil:
+        if capacity > self._capacity:
+            self._heap = <Due*> resized(self._heap, capacity * sizeof(Due))
+            self._capacity = capacity
 
     cdef void _pop(self) noexcept nogil:
         self._size -= 1
@@ -143,20 +143,20 @@ cdef class Deadlines:
 
     cdef void _refill(self) noexcept nogil:
         """Rebuilds the heap from the table."""
-        cdef size_t index = 0, place = 0, at
-        cdef char* record = following(&self.at.data, &index, &place)
+        cdef size_t index = 0, position = 0, at
+        cdef char* record = following(&self.at.data, &index, &position)
         self._size = 0
         while record != NULL:
             self._heap[self._size].ms = integer_of(record)
             self._heap[self._size].hashed = hash_of(key_of(record), key_bytes(record))
             self._size += 1
-            record = following(&self.at.data, &index, &place)
+            record = following(&self.at.data, &index, &position)
         for at in range(self._size // 2, 0, -1):
             self._sink(at - 1)
 
     def index_bytes(self):
         """Memory used by the heap."""
-        return self._room * sizeof(Due)
+        return self._capacity * sizeof(Due)
 
     def check(self):
         """Asserts the heap order, and that every deadline is in the heap."""

@@ -16,8 +16,8 @@ cdef extern from *:
 
 cdef struct Heap:  # one per slot
     size_t keys  # keys with a deadline
-    uint32_t size, room
-    uint64_t entries[1]  # allocated with capacity `room`
+    uint32_t size, capacity
+    uint64_t entries[1]  # allocated with capacity `capacity`
 
 
 cdef struct Page:
@@ -55,10 +55,10 @@ cdef class KeyDeadlines:
     cdef const char* _first(self) noexcept
 
 
-cdef inline void add_key_deadline(object deadlines, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
+cdef inline void add_key_expiry(object deadlines, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
     """Calls `KeyDeadlines.add` on an untyped object, without needing the GIL."""
     (<KeyDeadlines> _borrowed(deadlines)).add(slot, hashed, deadline_ms)
 
 
-cdef inline void drop_key_deadline(object deadlines, int slot) noexcept nogil:
+cdef inline void drop_key_expiry(object deadlines, int slot) noexcept nogil:
     (<KeyDeadlines> _borrowed(deadlines)).drop(slot)

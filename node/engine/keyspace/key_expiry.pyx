@@ -21,7 +21,7 @@ from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
 from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.crc16 cimport slot_of
 from node.engine.memory cimport allocate, free, resized
-from node.engine.records cimport TIMED, deadline_of, key_bytes, key_of
+from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.table cimport Bucket, find, following, hash_of, place_of, record_at
 
 cdef enum:
@@ -45,7 +45,7 @@ cdef inline uint64_t _entry_for(int64_t deadline_ms, uint64_t hashed) noexcept n
 
 
 cdef inline uint64_t _entry_of(const char* record) noexcept nogil:
-    return _entry_for(deadline_of(record), hash_of(key_of(record), key_bytes(record)))
+    return _entry_for(expiry_of(record), hash_of(key_of(record), key_bytes(record)))
 
 
 cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped) noexcept nogil:
@@ -165,7 +165,7 @@ cdef class KeyDeadlines:
     def get(self, bytes key not None):
         """None for a key without a deadline."""
         cdef const char* record = self._timed(key)
-        return None if record == NULL else deadline_of(record)
+        return None if record == NULL else expiry_of(record)
 
     def __iter__(self):
         """The keys, slot by slot."""
@@ -214,20 +214,20 @@ cdef class KeyDeadlines:
                 page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = heap, heap.entries[0]
                 page.keys += heap.keys
                 self.count += heap.keys
-                self._heaps_bytes += _heap_bytes(heap.room)
+                self._heaps_bytes += _heap_bytes(heap.capacity)
                 self._directory.firsts[slot >> PAGE_BITS] = 0
 
     def first_due(self, int64_t now_ms):
         """The key with the earliest deadline if that has passed, else None."""
         cdef const char* record = self._first()
-        if record == NULL or deadline_of(record) > now_ms:
+        if record == NULL or expiry_of(record) > now_ms:
             return None
         return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
 
     def next_ms(self):
         """When the next key is due, None without deadlines."""
         cdef const char* record = self._first()
-        return None if record == NULL else min(deadline_of(record), LAST_MS) + 1
+        return None if record == NULL else min(expiry_of(record), LAST_MS) + 1
 
     def memory_bytes(self):
         """Memory of the index; the deadlines themselves are in the records."""
@@ -257,7 +257,7 @@ cdef class KeyDeadlines:
                     keys += 1
             assert keys == (0 if heap == NULL else heap.keys)
             total += keys
-            heaps_bytes += 0 if heap == NULL else _heap_bytes(heap.room)
+            heaps_bytes += 0 if heap == NULL else _heap_bytes(heap.capacity)
         assert total == <size_t> self.count
         assert heaps_bytes == self._heaps_bytes
 
@@ -267,9 +267,9 @@ cdef class KeyDeadlines:
         cdef Heap* heap = page.heaps[slot % PAGE_SLOTS]
         if heap == NULL:
             heap = <Heap*> allocate(_heap_bytes(1))
-            heap.keys, heap.size, heap.room = 0, 0, 1
+            heap.keys, heap.size, heap.capacity = 0, 0, 1
             self._heaps_bytes += _heap_bytes(1)
-        elif heap.size == heap.room:
+        elif heap.size == heap.capacity:
             heap = self._fitted(heap)
         _push(heap, _entry_for(deadline_ms, hashed))
         heap.keys += 1
@@ -307,8 +307,8 @@ cdef class KeyDeadlines:
                 record = _record_for(self._table_of(slot), heap.entries[at], 0)
                 if record != NULL:
                     found.looked_at += 1
-                    found.over += deadline_of(record) <= now_ms
-                    left_ms += max(deadline_of(record), now_ms) - now_ms
+                    found.over += expiry_of(record) <= now_ms
+                    left_ms += max(expiry_of(record), now_ms) - now_ms
                 at += heap.size // SAMPLES + 1
             slot += 1
         found.mean_left_ms = <int64_t> min(left_ms / max(1, found.looked_at), 9e18)
@@ -334,10 +334,10 @@ cdef class KeyDeadlines:
 
     cdef Heap* _fitted(self, Heap* heap) noexcept nogil:
         """Resizes a heap to its entries and an eighth more."""
-        self._heaps_bytes -= _heap_bytes(heap.room)
-        heap.room = heap.size + heap.size // 8 + 2
-        self._heaps_bytes += _heap_bytes(heap.room)
-        return <Heap*> resized(heap, _heap_bytes(heap.room))
+        self._heaps_bytes -= _heap_bytes(heap.capacity)
+        heap.capacity = heap.size + heap.size // 8 + 2
+        self._heaps_bytes += _heap_bytes(heap.capacity)
+        return <Heap*> resized(heap, _heap_bytes(heap.capacity))
 
     cdef Heap* _take_heap(self, int slot) noexcept nogil:
         """Detaches the slot's heap and subtracts its keys from the counts. The caller then owns it."""
@@ -348,7 +348,7 @@ cdef class KeyDeadlines:
             page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = NULL, NEVER
             page.keys -= heap.keys
             self.count -= heap.keys
-            self._heaps_bytes -= _heap_bytes(heap.room)
+            self._heaps_bytes -= _heap_bytes(heap.capacity)
         return heap
 
     cdef const Table* _table_of(self, int slot) noexcept nogil:
@@ -384,6 +384,6 @@ cdef class KeyDeadlines:
             if heap.entries[0] == page.firsts[at]:
                 return record
             page.firsts[at] = heap.entries[0]
-            if heap.size < heap.room // 4:
+            if heap.size < heap.capacity // 4:
                 page.heaps[at] = self._fitted(heap)
         return NULL

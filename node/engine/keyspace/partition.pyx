@@ -264,7 +264,7 @@ cdef class Table:
         while True:
             drawn = rng.random() * size
             index = <size_t> drawn
-            place = <size_t> ((drawn - index) * self.data.places_max)
+            place = <size_t> ((drawn - index) * self.data.positions_max)
             bucket = self.data.directory[index]
             if index >> bucket.depth == 0 and place < bucket.capacity and bucket.entries[place]:
                 return record_at(&bucket.entries[place])
@@ -306,7 +306,7 @@ cdef class Table:
             bucket = self.data.directory[index]
             assert bucket.depth <= <uint32_t> self.data.depth
             assert bucket is self.data.directory[index & ((<size_t> 1 << bucket.depth) - 1)]
-            assert bucket.count < bucket.capacity <= self.data.places_max
+            assert bucket.count < bucket.capacity <= self.data.positions_max
             if index >> bucket.depth:
                 continue
             keys = 0

@@ -12,7 +12,7 @@ from libc.string cimport memmove
 
 from node.engine.disposal cimport EVICTED, because
 from node.engine.records cimport (
-    TIMED, big_value, deadline_of, free_record, is_big, key_bytes, key_of, note_of, record_bytes,
+    TIMED, big_value, expiry_of, free_record, is_big, key_bytes, key_of, note_of, record_bytes,
 )
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.keyspace.partition cimport Table
@@ -27,10 +27,10 @@ cdef enum:
 
 cdef enum:
     BY_USE = 0
-    BY_DEADLINE = 1
+    BY_EXPIRY = 1
     BY_CHANCE = 2
 
-ORDERS = {"lru": BY_USE, "lrm": BY_USE, "lfu": BY_USE, "ttl": BY_DEADLINE, "random": BY_CHANCE}
+ORDERS = {"lru": BY_USE, "lrm": BY_USE, "lfu": BY_USE, "ttl": BY_EXPIRY, "random": BY_CHANCE}
 
 
 cdef struct Candidate:
@@ -122,7 +122,7 @@ cdef class Pool:
         """
         cdef double drawn, part
         cdef Py_ssize_t slot, size, left, found = 0
-        cdef size_t place, _
+        cdef size_t position, _
         cdef PyObject* there
         cdef Table table
         cdef Bucket* bucket
@@ -140,20 +140,20 @@ cdef class Pool:
                 continue
             part *= <size_t> 1 << table.data.depth
             bucket = table.data.directory[<size_t> part]
-            place = <size_t> ((part - <size_t> part) * bucket.capacity)
+            position = <size_t> ((part - <size_t> part) * bucket.capacity)
             left = count
             for _ in range(bucket.capacity):
-                if bucket.entries[place]:
-                    record = record_at(&bucket.entries[place])
+                if bucket.entries[position]:
+                    record = record_at(&bucket.entries[position])
                     if not self._volatile or record[0] & TIMED:
                         self._offer(record, number, slot)
                         found += 1
                     left -= 1
                     if not left:
                         break
-                place += 1
-                if place == bucket.capacity:
-                    place = 0
+                position += 1
+                if position == bucket.capacity:
+                    position = 0
             if found >= count:
                 break
         return 0
@@ -162,28 +162,28 @@ cdef class Pool:
         cdef int64_t rank = self._rank(record)
         cdef Candidate* candidates = self._candidates
         cdef uint64_t hashed
-        cdef int place, at
+        cdef int position, at
         if self._count == POOL_KEYS and rank <= candidates[0].rank:
             return 0
         hashed = hash_of(key_of(record), key_bytes(record))
         for at in range(self._count):
             if candidates[at].hashed == hashed and candidates[at].database == database:
                 return 0
-        place = self._count
-        while place and candidates[place - 1].rank > rank:
-            place -= 1
+        position = self._count
+        while position and candidates[position - 1].rank > rank:
+            position -= 1
         if self._count == POOL_KEYS:  # the worst candidate is dropped
-            place -= 1
-            memmove(candidates, candidates + 1, place * sizeof(Candidate))
+            position -= 1
+            memmove(candidates, candidates + 1, position * sizeof(Candidate))
         else:
-            memmove(candidates + place + 1, candidates + place, (self._count - place) * sizeof(Candidate))
+            memmove(candidates + position + 1, candidates + position, (self._count - position) * sizeof(Candidate))
             self._count += 1
-        candidates[place] = Candidate(rank, hashed, database, slot)
+        candidates[position] = Candidate(rank, hashed, database, slot)
         return 0
 
     cdef int64_t _rank(self, const char* record) except? -1:
         if self._order == BY_USE:
             return self._uses.rank(note_of(record), self._now_ms)
-        if self._order == BY_DEADLINE:
-            return -deadline_of(record) if record[0] & TIMED else -(<int64_t> 1 << 62)
+        if self._order == BY_EXPIRY:
+            return -expiry_of(record) if record[0] & TIMED else -(<int64_t> 1 << 62)
         return <int64_t> (self._random() * (<int64_t> 1 << 62))

@@ -9,14 +9,14 @@ from node.engine.values cimport Value
 cdef struct Chunk:  # consecutive strings of a list
     char* memory  # space for their sizes, then for their text
     int64_t number  # of its first string; a list's strings are numbered consecutively, from any base
-    uint32_t room, start, end  # the text area's capacity, and the range in use
+    uint32_t capacity, start, end  # the text area's capacity, and the range in use
     uint8_t places, first, count  # the size array's capacity, and the range in use
 
 
 cdef struct BigList:
     Value head
     Chunk* memory  # the chunks start at index `first`
-    Py_ssize_t first, size, room
+    Py_ssize_t first, size, capacity
     Py_ssize_t count  # of strings
     int64_t packed_bytes  # see value.pyx for this and the next
     bint is_quick
@@ -38,10 +38,10 @@ cdef inline Run run_in(const Chunk* chunk) noexcept nogil:
     return run
 
 
-cdef void locate(const BigList* big, Py_ssize_t index, Place* place) noexcept nogil
+cdef void locate(const BigList* big, Py_ssize_t index, Place* position) noexcept nogil
 cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil
 cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil
-cdef void put_item(BigList* big, const Place* place, size_t gone, const Item* item) noexcept nogil
+cdef void put_item(BigList* big, const Place* position, size_t gone, const Item* item) noexcept nogil
 cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint from_end) noexcept nogil
 cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil
 cdef bint close_chunks(BigList* big) noexcept nogil

@@ -26,11 +26,11 @@ cdef enum:
     LIKELY_ITEMS = 32  # initial capacity of a chunk that is added next to a full one
     SPARE_ITEMS = 16
     SPARE_BYTES = 64
-    SPARSE_ROOM = 16  # chunks; a larger array shrinks when it is three quarters empty
+    SPARSE_CAPACITY = 16  # chunks; a larger array shrinks when it is three quarters empty
     BLOCK_BYTES = 8  # the allocator's overhead per block
 
 
-cdef void locate(const BigList* big, Py_ssize_t index, Place* place) noexcept nogil:
+cdef void locate(const BigList* big, Py_ssize_t index, Place* position) noexcept nogil:
     """Finds the position of the string at an index, which must exist."""
     cdef const Chunk* chunks = chunks_of(big)
     cdef Py_ssize_t low = 0, high = big.size - 1, middle
@@ -45,7 +45,7 @@ cdef void locate(const BigList* big, Py_ssize_t index, Place* place) noexcept no
             low = middle
         else:
             high = middle - 1
-    place.chunk, place.at = low, number - chunks[low].number
+    position.chunk, position.at = low, number - chunks[low].number
 
 
 # The ends
@@ -60,7 +60,7 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
         _widen(chunk, text, left, big.size == 1)
-    elif not left and (chunk.first + chunk.count == chunk.places or chunk.room - chunk.end < text):
+    elif not left and (chunk.first + chunk.count == chunk.places or chunk.capacity - chunk.end < text):
         _widen(chunk, text, left, big.size == 1)
     sizes = <unsigned char*> chunk.memory
     if left:
@@ -79,18 +79,18 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
     """Adds an empty chunk at the head or the tail."""
     cdef Chunk* chunk = _open(big, 0 if left else big.size, 1)
     cdef Chunk* neighbour
-    cdef uint32_t room = text + SPARE_BYTES
+    cdef uint32_t capacity = text + SPARE_BYTES
     cdef uint8_t places = SPARE_ITEMS
     chunk.number = 0
     if big.size > 1:
         neighbour = chunk + 1 if left else chunk - 1
         chunk.number = neighbour.number + (0 if left else neighbour.count)
         _fit(neighbour)
-        places, room = LIKELY_ITEMS, room + (min(neighbour.room, <uint32_t> CHUNK_BYTES) >> 3)
-    chunk.memory = <char*> allocate(places + room)
-    chunk.places, chunk.room, chunk.count = places, room, 0
+        places, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
+    chunk.memory = <char*> allocate(places + capacity)
+    chunk.places, chunk.capacity, chunk.count = places, capacity, 0
     chunk.first = places if left else 0
-    chunk.start = chunk.end = room if left else 0
+    chunk.start = chunk.end = capacity if left else 0
     return chunk
 
 
@@ -99,30 +99,30 @@ cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept
     cdef uint32_t used = chunk.end - chunk.start
     cdef uint32_t spare = text + min((used >> 3) + SPARE_BYTES, <uint32_t> CHUNK_BYTES)
     cdef uint32_t other = spare >> 2 if is_alone else 0
-    cdef uint8_t free_places = min(<int> (chunk.count >> 3) + SPARE_ITEMS, CHUNK_ITEMS - chunk.count)
-    cdef uint8_t others = free_places >> 2 if is_alone else 0
+    cdef uint8_t free_positions = min(<int> (chunk.count >> 3) + SPARE_ITEMS, CHUNK_ITEMS - chunk.count)
+    cdef uint8_t others = free_positions >> 2 if is_alone else 0
     if left:
-        _move(chunk, chunk.count + free_places, free_places - others, used + spare + other, spare)
+        _move(chunk, chunk.count + free_positions, free_positions - others, used + spare + other, spare)
     else:
-        _move(chunk, chunk.count + free_places, others, used + spare + other, other)
+        _move(chunk, chunk.count + free_positions, others, used + spare + other, other)
 
 
 cdef void _fit(Chunk* chunk) noexcept nogil:
     """Shrinks a chunk to fit its content."""
     cdef uint32_t used = chunk.end - chunk.start
-    if chunk.places + chunk.room != chunk.count + used:
+    if chunk.places + chunk.capacity != chunk.count + used:
         _move(chunk, chunk.count, 0, used, 0)
 
 
-cdef void _move(Chunk* chunk, uint8_t places, uint8_t first, uint32_t room, uint32_t start) noexcept nogil:
+cdef void _move(Chunk* chunk, uint8_t places, uint8_t first, uint32_t capacity, uint32_t start) noexcept nogil:
     """Moves a chunk's content to a new allocation with this layout."""
-    cdef char* memory = <char*> allocate(places + room)
+    cdef char* memory = <char*> allocate(places + capacity)
     cdef uint32_t used = chunk.end - chunk.start
     memcpy(memory + first, chunk.memory + chunk.first, chunk.count)
     memcpy(memory + places + start, chunk.memory + chunk.places + chunk.start, used)
     free(chunk.memory)
     chunk.memory, chunk.places, chunk.first = memory, places, first
-    chunk.room, chunk.start, chunk.end = room, start, start + used
+    chunk.capacity, chunk.start, chunk.end = capacity, start, start + used
 
 
 cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
@@ -161,31 +161,31 @@ cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept
     cdef size_t text = spliced_text(run, &cut, item), count = run.count - cut.count + (item != NULL)
     to.memory = <char*> allocate(max(count + text, <size_t> 1))
     to.places, to.first, to.count = <uint8_t> count, 0, <uint8_t> count
-    to.room, to.start, to.end = <uint32_t> text, 0, <uint32_t> text
+    to.capacity, to.start, to.end = <uint32_t> text, 0, <uint32_t> text
     write_spliced(run, &cut, item, <unsigned char*> to.memory, to.memory + count)
 
 
-cdef void put_item(BigList* big, const Place* place, size_t gone, const Item* item) noexcept nogil:
-    """Inserts a string before the one at `place`, or replaces that one if `gone` is 1."""
-    cdef Chunk* chunk = chunks_of(big) + place.chunk
+cdef void put_item(BigList* big, const Place* position, size_t gone, const Item* item) noexcept nogil:
+    """Inserts a string before the one at `position`, or replaces that one if `gone` is 1."""
+    cdef Chunk* chunk = chunks_of(big) + position.chunk
     cdef char* old = chunk.memory
     cdef Run run = run_in(chunk)
-    cdef Cut cut = cut_of(&run, place.at, gone)
+    cdef Cut cut = cut_of(&run, position.at, gone)
     big.count += 1 - <Py_ssize_t> gone
     if run.count == gone or (run.count - gone < CHUNK_ITEMS and spliced_text(&run, &cut, item) <= CHUNK_BYTES):
         _splice(chunk, &run, cut, item)
         free(old)
         if not gone:
-            _number(big, place.chunk, place.chunk)
-        elif place.chunk and _are_small(chunk - 1, chunk):  # a short string has replaced a long one
-            _tidy(big, place.chunk, place.chunk + 1)
+            _number(big, position.chunk, position.chunk)
+        elif position.chunk and _are_small(chunk - 1, chunk):  # a short string has replaced a long one
+            _tidy(big, position.chunk, position.chunk + 1)
         return
-    chunk = _open(big, place.chunk + 1, 2) - 1
-    _splice(chunk + 2, &run, cut_of(&run, 0, place.at + gone), NULL)
+    chunk = _open(big, position.chunk + 1, 2) - 1
+    _splice(chunk + 2, &run, cut_of(&run, 0, position.at + gone), NULL)
     _splice(chunk + 1, &run, cut_of(&run, 0, run.count), item)
-    _splice(chunk, &run, cut_of(&run, place.at, run.count - place.at), NULL)
+    _splice(chunk, &run, cut_of(&run, position.at, run.count - position.at), NULL)
     free(old)
-    _tidy(big, place.chunk, place.chunk + 3)
+    _tidy(big, position.chunk, position.chunk + 3)
 
 
 cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint from_end) noexcept nogil:
@@ -273,7 +273,7 @@ cdef Chunk* _open(BigList* big, Py_ssize_t at, Py_ssize_t count) noexcept nogil:
     """Opens a gap for `count` chunks at index `at`; returns the first of them, uninitialised."""
     cdef bint left = 2 * at < big.size
     cdef Chunk* chunks
-    if (big.first if left else big.room - big.first - big.size) < count:
+    if (big.first if left else big.capacity - big.first - big.size) < count:
         _arrange(big, count if left else 0, 0 if left else count)
     chunks = chunks_of(big)
     if left:
@@ -298,16 +298,16 @@ cdef void _close(BigList* big, Py_ssize_t at, Py_ssize_t count) noexcept nogil:
 
 cdef void _arrange(BigList* big, Py_ssize_t before, Py_ssize_t behind) noexcept nogil:
     """Reallocates the array of chunks with space for `before` and `behind` more at its ends, plus spare."""
-    cdef Py_ssize_t spare = big.size >> 2, room = before + behind + big.size + 2 * spare
-    cdef Chunk* memory = <Chunk*> allocate(max(room, 1) * sizeof(Chunk))
+    cdef Py_ssize_t spare = big.size >> 2, capacity = before + behind + big.size + 2 * spare
+    cdef Chunk* memory = <Chunk*> allocate(max(capacity, 1) * sizeof(Chunk))
     if big.size:
         memcpy(memory + before + spare, chunks_of(big), big.size * sizeof(Chunk))
     free(big.memory)
-    big.memory, big.first, big.room = memory, before + spare, room
+    big.memory, big.first, big.capacity = memory, before + spare, capacity
 
 
 cdef inline void _fit_row(BigList* big) noexcept nogil:
-    if big.room > SPARSE_ROOM and big.size < big.room >> 2:
+    if big.capacity > SPARSE_CAPACITY and big.size < big.capacity >> 2:
         _arrange(big, 0, 0)
 
 
@@ -342,8 +342,8 @@ cdef bint close_chunks(BigList* big) noexcept nogil:
 
 cdef size_t chunks_bytes(const BigList* big) noexcept nogil:
     """The memory that the chunks take."""
-    cdef size_t total = big.room * sizeof(Chunk)
+    cdef size_t total = big.capacity * sizeof(Chunk)
     cdef Py_ssize_t at
     for at in range(big.size):
-        total += chunks_of(big)[at].places + chunks_of(big)[at].room + BLOCK_BYTES
+        total += chunks_of(big)[at].places + chunks_of(big)[at].capacity + BLOCK_BYTES
     return total

@@ -5,15 +5,15 @@ from node.engine.lists.value cimport COUNT_BYTES, SMALL_LIST, is_list, list_leng
 from node.engine.request cimport of_type
 
 
-cdef int read_list(Request request, Key* key, int word) noexcept nogil:
-    """Looks up the list in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
-    request.read(key, word)
+cdef int read_list(Request request, Key* key, int arg) noexcept nogil:
+    """Looks up the list in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    request.read(key, arg)
     return of_type(request, key, is_list)
 
 
-cdef int find_list(Request request, Key* key, int word) noexcept nogil:
+cdef int find_list(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_list`, for write commands: counts neither a hit nor a miss."""
-    request.find(key, word)
+    request.find(key, arg)
     return of_type(request, key, is_list)
 
 

@@ -10,7 +10,7 @@ from libc.string cimport memcpy, memmove
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry
 from node.engine.buffer cimport reserve
 from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_whole, next_element, open_elements
-from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, refuse, refuse_empty, skip_lengths, skip_strings
+from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, reply_error, reject_empty, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace.database cimport Limits
 from node.engine.lists.chunks cimport BigList, chunks_of, push_item, run_in
@@ -54,10 +54,10 @@ cdef Py_ssize_t _node_end(const BigList* big, Py_ssize_t chunk) noexcept nogil:
 cdef size_t _pack_run(Saving* to, const Run* run) noexcept nogil:
     """Adds the strings of a run to the node; returns their number."""
     cdef const char* at = run.start
-    cdef size_t place
+    cdef size_t position
     cdef Item item
-    for place in range(run.count):
-        at = read_text(run.sizes[place], at, &item)
+    for position in range(run.count):
+        at = read_text(run.sizes[position], at, &item)
         put_entry(&to.pack, item.text, item.size)
     return run.count
 
@@ -70,22 +70,22 @@ cdef void _end_node(Saving* to, size_t count) noexcept nogil:
 
 cdef size_t _save_node(const BigList* big, Saving* to) noexcept nogil:
     """Writes the node at the position saved in `to`; returns its number of strings."""
-    cdef Py_ssize_t end = _node_end(big, to.place)
-    cdef Run run = run_in(chunks_of(big) + to.place)
+    cdef Py_ssize_t end = _node_end(big, to.position)
+    cdef Run run = run_in(chunks_of(big) + to.position)
     cdef size_t count = 0
     cdef Item item
-    if run.count == 1 and end == <Py_ssize_t> to.place + 1:
+    if run.count == 1 and end == <Py_ssize_t> to.position + 1:
         read_text(run.sizes[0], run.start, &item)
         if item.size > NODE_BYTES:
             write_length(&to.out, LONG_STRING)
             write_string(&to.out, item.text, item.size, to.compresses)
-            to.place = end
+            to.position = end
             return 1
     begin_listpack(&to.pack)
-    while <Py_ssize_t> to.place < end:
-        run = run_in(chunks_of(big) + to.place)
+    while <Py_ssize_t> to.position < end:
+        run = run_in(chunks_of(big) + to.position)
         count += _pack_run(to, &run)
-        to.place += 1
+        to.position += 1
     _end_node(to, count)
     return count
 
@@ -103,14 +103,14 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         return LIST_NODES
     big = big_list(record)
     if not to.goes_on:
-        to.place = 0
+        to.position = 0
         while chunk < big.size:
             chunk = _node_end(big, chunk)
             nodes += 1
         write_length(&to.out, nodes)
-    while <Py_ssize_t> to.place < big.size and (saved < STEP_ELEMENTS or not to.in_steps):
+    while <Py_ssize_t> to.position < big.size and (saved < STEP_ELEMENTS or not to.in_steps):
         saved += _save_node(big, to)
-    to.goes_on = <Py_ssize_t> to.place < big.size
+    to.goes_on = <Py_ssize_t> to.position < big.size
     return LIST_NODES
 
 
@@ -174,7 +174,7 @@ cdef bint _read_node(Input* data, int code, Loaded* value) noexcept nogil:
     if kind == LONG_STRING:
         return read_string(data, &value.text, &text) and _push_text(big, &text)
     if kind != PACKED_STRINGS:
-        return refuse(data, b"a list node of unknown type")
+        return reply_error(data, b"a list node of unknown type")
     if not open_elements(&strings, data, LISTPACK if code == LIST_NODES else ZIPLIST, 1, &value.pack):
         if data.wrong == EMPTY:
             data.wrong = NULL
@@ -213,7 +213,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     if value.left:
         return True
     if not big.count:
-        return refuse_empty(data)
+        return reject_empty(data)
     value.draft = NULL
     value.kind = finish_list(big, limits, &value.bytes)
     return True

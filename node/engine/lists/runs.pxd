@@ -21,7 +21,7 @@ cdef struct Run:
 
 
 cdef struct Cut:  # a range of a run's strings to remove
-    size_t place, count
+    size_t position, count
     const char* start  # of their text
     const char* end
 
@@ -54,22 +54,22 @@ cdef inline char* write_text(unsigned char* size_to, char* to, const Item* item)
     return to + item.size
 
 
-cdef inline const char* read_before(const Run* run, size_t place, const char* end, Item* item) noexcept nogil:
-    """Reads the string at index `place`, which ends at `end`; returns where it starts."""
-    cdef const char* at = end - run.sizes[place]
-    if run.sizes[place] == LONG_SIZE:
-        at = text_at(run, place)
-    read_text(run.sizes[place], at, item)
+cdef inline const char* read_before(const Run* run, size_t position, const char* end, Item* item) noexcept nogil:
+    """Reads the string at index `position`, which ends at `end`; returns where it starts."""
+    cdef const char* at = end - run.sizes[position]
+    if run.sizes[position] == LONG_SIZE:
+        at = text_at(run, position)
+    read_text(run.sizes[position], at, item)
     return at
 
 
-cdef const char* text_at(const Run* run, size_t place) noexcept nogil
-cdef const char* find_equal(const Run* run, size_t* place, const char* at, const Item* wanted) noexcept nogil
+cdef const char* text_at(const Run* run, size_t position) noexcept nogil
+cdef const char* find_equal(const Run* run, size_t* position, const char* at, const Item* wanted) noexcept nogil
 cdef size_t count_equal(const Run* run, const Item* wanted) noexcept nogil
 cdef char* write_without(
     const Run* run, const Item* unwanted, size_t skip, size_t count, unsigned char* sizes_to, char* to
 ) noexcept nogil
-cdef Cut cut_of(const Run* run, size_t place, size_t count) noexcept nogil
+cdef Cut cut_of(const Run* run, size_t position, size_t count) noexcept nogil
 cdef size_t spliced_text(const Run* run, const Cut* cut, const Item* item) noexcept nogil
 cdef void write_spliced(
     const Run* run, const Cut* cut, const Item* item, unsigned char* sizes_to, char* to

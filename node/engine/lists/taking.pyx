@@ -9,7 +9,7 @@ Source: the pages of these commands; t_list.c of Redis 7.2 for the order of chec
 
 from libc.stdint cimport int64_t
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.lists.common cimport create_list, drop_if_empty, find_list
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
@@ -17,7 +17,7 @@ from node.engine.lists.value cimport (
 )
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.popping cimport Wanted, read_wanted
-from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, REFUSED, Key, Request
+from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
 from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, RW, WRITE, compiled
@@ -61,33 +61,33 @@ cdef void _take(Request request, Key* key, bint left, int64_t count) noexcept no
     _taken(request, key, left)
 
 
-cdef void _retell_pop(Request request, Key* key, bint left, int64_t count) noexcept nogil:
+cdef void _rewrite_pop(Request request, Key* key, bint left, int64_t count) noexcept nogil:
     """Propagates the effect as LPOP or RPOP; without a count argument if `count` is 0."""
     cdef char[20] digits
-    request.retell(3 if count else 2)
-    request.retell_word(b"LPOP" if left else b"RPOP", 4)
-    request.retell_word(key.name, key.size)
+    request.rewrite(3 if count else 2)
+    request.rewrite_arg(b"LPOP" if left else b"RPOP", 4)
+    request.rewrite_arg(key.name, key.size)
     if count:
-        request.retell_word(digits, write_integer(digits, count))
+        request.rewrite_arg(digits, write_integer(digits, count))
 
 
 cdef int _pop(Request request, bint left) noexcept nogil:
     cdef Key key
     cdef int64_t count = 0
     cdef int found
-    if request.count > 3:
-        return request.refuse(
+    if request.argc > 3:
+        return request.reply_error(
             b"ERR wrong number of arguments for 'lpop' command" if left
             else b"ERR wrong number of arguments for 'rpop' command"
         )
-    if request.count == 3 and (not parse_integer(request.words[2], request.sizes[2], &count) or count < 0):
-        return request.refuse(b"ERR value is out of range, must be positive")
+    if request.argc == 3 and (not parse_integer(request.argv[2], request.sizes[2], &count) or count < 0):
+        return request.reply_error(b"ERR value is out of range, must be positive")
     found = find_list(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if not found:
-        return request.reply_null() if request.count == 2 else request.reply_null_array()
-    if request.count == 2:
+        return request.reply_null() if request.argc == 2 else request.reply_null_array()
+    if request.argc == 2:
         _take_one(request, &key, left)
         _taken(request, &key, left)
     elif count:
@@ -108,30 +108,30 @@ cdef int rpop(Request request) noexcept nogil:
 # From one of several lists
 
 
-cdef bint _read_side(Request request, int word, bint* left) noexcept nogil:
+cdef bint _read_side(Request request, int arg, bint* left) noexcept nogil:
     """Parses LEFT or RIGHT; False if the request is refused."""
-    left[0] = request.is_word(word, b"left")
-    if left[0] or request.is_word(word, b"right"):
+    left[0] = request.arg_is(arg, b"left")
+    if left[0] or request.arg_is(arg, b"right"):
         return True
-    request.refuse_syntax()
+    request.reply_syntax_error()
     return False
 
 
 cdef bint _pop_first(Request request, const Wanted* wanted) noexcept nogil:
     """Pops from the first list that exists; False if there is none."""
     cdef Key key
-    cdef int word, found
+    cdef int arg, found
     cdef int64_t count
-    for word in range(wanted.first, wanted.end):
-        found = find_list(request, &key, word)
-        if found == REFUSED:
+    for arg in range(wanted.first, wanted.end):
+        found = find_list(request, &key, arg)
+        if found == FAILED:
             return True
         if found:
             count = min(wanted.count, <int64_t> list_length(key.record))
             request.reply(b"*2\r\n", 4)
             request.reply_bulk(key.name, key.size)
             _take(request, &key, wanted.from_start, count)
-            _retell_pop(request, &key, wanted.from_start, count)
+            _rewrite_pop(request, &key, wanted.from_start, count)
             return True
     return False
 
@@ -152,19 +152,19 @@ cdef int blmpop(Request request) noexcept nogil:
 
 cdef int _pop_or_wait(Request request, bint left) noexcept nogil:
     cdef Key key
-    cdef int word, found
-    if not request.may_wait_s(request.count - 1):
+    cdef int arg, found
+    if not request.may_wait_s(request.argc - 1):
         return 0
-    for word in range(1, request.count - 1):
-        found = find_list(request, &key, word)
-        if found == REFUSED:
+    for arg in range(1, request.argc - 1):
+        found = find_list(request, &key, arg)
+        if found == FAILED:
             return 0
         if found:
             request.reply(b"*2\r\n", 4)
             request.reply_bulk(key.name, key.size)
             _take_one(request, &key, left)
             _taken(request, &key, left)
-            _retell_pop(request, &key, left, 0)
+            _rewrite_pop(request, &key, left, 0)
             return 0
     request.waits = True
     return 0
@@ -192,9 +192,9 @@ cdef bint _move(Request request, bint from_left, bint to_left) noexcept nogil:
     cdef bint is_same
     cdef int found = find_list(request, &source, 1)
     if found != FOUND:
-        return found == REFUSED
+        return found == FAILED
     found = find_list(request, &target, 2)
-    if found == REFUSED:
+    if found == FAILED:
         return True
     if not request.reserve(_end_item(source.record, from_left).size + BULK_FRAME_BYTES):
         return True  # the element is pushed from the reply, so that must be whole
@@ -224,15 +224,15 @@ cdef int rpoplpush(Request request) noexcept nogil:
     return 0 if _move(request, False, True) else request.reply_null()
 
 
-cdef void _retell_move(Request request, const char* name, size_t size, int end) noexcept nogil:
+cdef void _rewrite_move(Request request, const char* name, size_t size, int end) noexcept nogil:
     """Propagates the non-blocking command `name`, with the arguments before index `end`."""
-    cdef int word
-    if request.refusal.size:
+    cdef int arg
+    if request.error.size:
         return
-    request.retell(end)
-    request.retell_word(name, size)
-    for word in range(1, end):
-        request.retell_word(request.words[word], request.sizes[word])
+    request.rewrite(end)
+    request.rewrite_arg(name, size)
+    for arg in range(1, end):
+        request.rewrite_arg(request.argv[arg], request.sizes[arg])
 
 
 cdef int blmove(Request request) noexcept nogil:
@@ -240,7 +240,7 @@ cdef int blmove(Request request) noexcept nogil:
     if not _read_side(request, 3, &from_left) or not _read_side(request, 4, &to_left) or not request.may_wait_s(5):
         return 0
     if _move(request, from_left, to_left):
-        _retell_move(request, b"LMOVE", 5, 5)
+        _rewrite_move(request, b"LMOVE", 5, 5)
     else:
         request.waits = True
     return 0
@@ -250,7 +250,7 @@ cdef int brpoplpush(Request request) noexcept nogil:
     if not request.may_wait_s(3):
         return 0
     if _move(request, False, True):
-        _retell_move(request, b"RPOPLPUSH", 9, 3)
+        _rewrite_move(request, b"RPOPLPUSH", 9, 3)
     else:
         request.waits = True
     return 0
@@ -264,48 +264,48 @@ TAKES = RW | ACCESS | DELETE
 MOVES = [key_at(1, TAKES), key_at(2, RW | INSERT)]
 
 compiled(
-    whole(lpop), b"LPOP", "Removes and returns the first elements of a list.",
+    engine_handler(lpop), b"LPOP", "Removes and returns the first elements of a list.",
     arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(rpop), b"RPOP", "Removes and returns the last elements of a list, the last one first.",
+    engine_handler(rpop), b"RPOP", "Removes and returns the last elements of a list, the last one first.",
     arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(lmpop), b"LMPOP", "Removes and returns elements from either end of the first non-empty list.",
+    engine_handler(lmpop), b"LMPOP", "Removes and returns elements from either end of the first non-empty list.",
     arity=-4, since="7.0.0", flags=WRITE, keys=[counted_keys(1, TAKES)],
     complexity="O(K + M), K: keys given, M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(lmove), b"LMOVE", "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
+    engine_handler(lmove), b"LMOVE", "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
     arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    whole(rpoplpush), b"RPOPLPUSH", "Moves the last element of a list to the head of another (or the same) list, and returns it.",
+    engine_handler(rpoplpush), b"RPOPLPUSH", "Moves the last element of a list to the head of another (or the same) list, and returns it.",
     arity=3, since="1.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)",
     deprecated_since="6.2.0", replaced_by="`LMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
 )
 compiled(
-    whole(blpop), b"BLPOP", "Removes and returns the first element of the first non-empty list; blocks while all are empty.",
+    engine_handler(blpop), b"BLPOP", "Removes and returns the first element of the first non-empty list; blocks while all are empty.",
     arity=-3, since="2.0.0", flags=WRITE | BLOCKING, keys=[keys(1, TAKES, last=-2)], takes=b"list",
     complexity="O(K), K: keys given", **OF_LISTS,
 )
 compiled(
-    whole(brpop), b"BRPOP", "Removes and returns the last element of the first non-empty list; blocks while all are empty.",
+    engine_handler(brpop), b"BRPOP", "Removes and returns the last element of the first non-empty list; blocks while all are empty.",
     arity=-3, since="2.0.0", flags=WRITE | BLOCKING, keys=[keys(1, TAKES, last=-2)], takes=b"list",
     complexity="O(K), K: keys given", **OF_LISTS,
 )
 compiled(
-    whole(blmpop), b"BLMPOP", "Removes and returns elements from either end of the first non-empty list; blocks while all are empty.",
+    engine_handler(blmpop), b"BLMPOP", "Removes and returns elements from either end of the first non-empty list; blocks while all are empty.",
     arity=-5, since="7.0.0", flags=WRITE | BLOCKING, keys=[counted_keys(2, TAKES)], takes=b"list",
     complexity="O(K + M), K: keys given, M: elements removed", **OF_LISTS,
 )
 compiled(
-    whole(blmove), b"BLMOVE", "Moves an element from either end of a list to either end of another; blocks while the source is empty.",
+    engine_handler(blmove), b"BLMOVE", "Moves an element from either end of a list to either end of another; blocks while the source is empty.",
     arity=6, since="6.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    whole(brpoplpush), b"BRPOPLPUSH", "Moves the last element of a list to the head of another; blocks while the source is empty.",
+    engine_handler(brpoplpush), b"BRPOPLPUSH", "Moves the last element of a list to the head of another; blocks while the source is empty.",
     arity=4, since="2.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)",
     deprecated_since="6.2.0", replaced_by="`BLMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
 )

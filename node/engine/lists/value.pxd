@@ -25,8 +25,8 @@ cdef struct Cursor:  # iterates over strings, forwards or backwards
     const BigList* big  # NULL for a small list
     Py_ssize_t chunk
     Run run
-    size_t place  # index in the run: of the next string forwards, one past the next backwards
-    const char* at  # where the string at `place` starts
+    size_t position  # index in the run: of the next string forwards, one past the next backwards
+    const char* at  # where the string at `position` starts
     size_t left
 
 
@@ -68,12 +68,12 @@ cdef inline bint next_item(Cursor* cursor, Item* item) noexcept nogil:
     """Reads the next string and advances the cursor; False at the end."""
     if not cursor.left:
         return False
-    if cursor.place == cursor.run.count:
+    if cursor.position == cursor.run.count:
         cursor.chunk += 1
         cursor.run = run_in(chunks_of(cursor.big) + cursor.chunk)
-        cursor.place, cursor.at = 0, cursor.run.start
-    cursor.at = read_text(cursor.run.sizes[cursor.place], cursor.at, item)
-    cursor.place += 1
+        cursor.position, cursor.at = 0, cursor.run.start
+    cursor.at = read_text(cursor.run.sizes[cursor.position], cursor.at, item)
+    cursor.position += 1
     cursor.left -= 1
     return True
 
@@ -82,12 +82,12 @@ cdef inline bint item_before(Cursor* cursor, Item* item) noexcept nogil:
     """Reads the previous string and moves the cursor back; False after `left` strings."""
     if not cursor.left:
         return False
-    if not cursor.place:
+    if not cursor.position:
         cursor.chunk -= 1
         cursor.run = run_in(chunks_of(cursor.big) + cursor.chunk)
-        cursor.place, cursor.at = cursor.run.count, cursor.run.end
-    cursor.place -= 1
-    cursor.at = read_before(&cursor.run, cursor.place, cursor.at, item)
+        cursor.position, cursor.at = cursor.run.count, cursor.run.end
+    cursor.position -= 1
+    cursor.at = read_before(&cursor.run, cursor.position, cursor.at, item)
     cursor.left -= 1
     return True
 
@@ -96,10 +96,10 @@ cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t index, size
 cdef Span index_span(const char* record, int64_t first, int64_t last) noexcept nogil
 
 cdef void push_items(
-    Key* key, const Limits* limits, const char** words, const size_t* sizes, int count, bint left
+    Key* key, const Limits* limits, const char** argv, const size_t* sizes, int count, bint left
 ) noexcept nogil
 cdef size_t write_new(
-    char* to, size_t room, const Limits* limits, const char** words, const size_t* sizes, int count, bint left
+    char* to, size_t capacity, const Limits* limits, const char** argv, const size_t* sizes, int count, bint left
 ) noexcept nogil
 cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t right) noexcept nogil
 cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item* item) noexcept nogil

@@ -48,22 +48,22 @@ cdef enum:
 
 cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t index, size_t left) noexcept nogil:
     """Puts a cursor before `index` (may be the length), to read `left` existing strings either way."""
-    cdef Place place
+    cdef Place position
     cursor.left, cursor.big, cursor.chunk = left, NULL, 0
     if not left:
         return
     if not is_big(record):
-        cursor.run, cursor.place = small_run(record), index
+        cursor.run, cursor.position = small_run(record), index
     else:
         cursor.big = big_list(record)
         if index == cursor.big.count:
-            place.chunk = cursor.big.size - 1
-            place.at = chunks_of(cursor.big)[place.chunk].count
+            position.chunk = cursor.big.size - 1
+            position.at = chunks_of(cursor.big)[position.chunk].count
         else:
-            locate(cursor.big, index, &place)
-        cursor.chunk, cursor.place = place.chunk, place.at
-        cursor.run = run_in(chunks_of(cursor.big) + place.chunk)
-    cursor.at = cursor.run.end if cursor.place == cursor.run.count else text_at(&cursor.run, cursor.place)
+            locate(cursor.big, index, &position)
+        cursor.chunk, cursor.position = position.chunk, position.at
+        cursor.run = run_in(chunks_of(cursor.big) + position.chunk)
+    cursor.at = cursor.run.end if cursor.position == cursor.run.count else text_at(&cursor.run, cursor.position)
 
 
 cdef Span index_span(const char* record, int64_t first, int64_t last) noexcept nogil:
@@ -84,15 +84,15 @@ cdef int64_t packed_bytes(const BigList* big) noexcept nogil:
     """The size that the list would have as a Redis listpack."""
     cdef int64_t total = LISTPACK_BYTES
     cdef Py_ssize_t chunk
-    cdef size_t place
+    cdef size_t position
     cdef const char* at
     cdef Run run
     cdef Item item
     for chunk in range(big.size):
         run = run_in(chunks_of(big) + chunk)
         at = run.start
-        for place in range(run.count):
-            at = read_text(run.sizes[place], at, &item)
+        for position in range(run.count):
+            at = read_text(run.sizes[position], at, &item)
             total += entry_bytes(item.text, item.size)
     return total
 
@@ -227,7 +227,7 @@ cdef void _put_small(Key* key, char* record, size_t text, size_t count) noexcept
 
 
 cdef void push_items(
-    Key* key, const Limits* limits, const char** words, const size_t* sizes, int count, bint left
+    Key* key, const Limits* limits, const char** argv, const size_t* sizes, int count, bint left
 ) noexcept nogil:
     """Pushes strings one by one onto the tail, or with `left` onto the head."""
     cdef size_t added = 0, text = 0
@@ -239,17 +239,17 @@ cdef void push_items(
         text += text_bytes(sizes[nth])
     _expect(key, limits, count, added, text + count)
     if not is_big(key.record):
-        _push_small(key, words, sizes, count, text, left)
+        _push_small(key, argv, sizes, count, text, left)
         return
     big = big_list(key.record)
     for nth in range(count):
-        item.text, item.size = words[nth], sizes[nth]
+        item.text, item.size = argv[nth], sizes[nth]
         push_item(big, &item, left)
         _count_packed(big, &item, 1)
 
 
 cdef void _push_small(
-    Key* key, const char** words, const size_t* sizes, int count, size_t text, bint left
+    Key* key, const char** argv, const size_t* sizes, int count, size_t text, bint left
 ) noexcept nogil:
     cdef Run run = small_run(key.record)
     cdef size_t old_text = run.end - run.start
@@ -260,25 +260,25 @@ cdef void _push_small(
     if left or record != key.record:
         memmove(to + (text if left else 0), run.start, old_text)
     if left:
-        _write_words(sizes_to, to, words, sizes, count, left)
+        _write_args(sizes_to, to, argv, sizes, count, left)
     else:
-        _write_words(sizes_to + run.count, to + old_text, words, sizes, count, left)
+        _write_args(sizes_to + run.count, to + old_text, argv, sizes, count, left)
     _put_small(key, record, old_text + text, run.count + count)
 
 
-cdef inline void _write_words(
-    unsigned char* sizes_to, char* to, const char** words, const size_t* sizes, int count, bint left
+cdef inline void _write_args(
+    unsigned char* sizes_to, char* to, const char** argv, const size_t* sizes, int count, bint left
 ) noexcept nogil:
     """Writes strings in their order, or with `left` the last one first."""
     cdef int nth
     cdef Item item
     for nth in range(count):
-        item.text, item.size = words[count - 1 - nth if left else nth], sizes[count - 1 - nth if left else nth]
+        item.text, item.size = argv[count - 1 - nth if left else nth], sizes[count - 1 - nth if left else nth]
         to = write_text(sizes_to + nth, to, &item)
 
 
 cdef size_t write_new(
-    char* to, size_t room, const Limits* limits, const char** words, const size_t* sizes, int count, bint left
+    char* to, size_t capacity, const Limits* limits, const char** argv, const size_t* sizes, int count, bint left
 ) noexcept nogil:
     """Writes a new small list of these strings; returns its size, or 0 (nothing written) if it is too big."""
     cdef size_t text = 0
@@ -288,9 +288,9 @@ cdef size_t write_new(
         return 0
     for nth in range(count):
         text += text_bytes(sizes[nth])
-    if text + count + COUNT_BYTES > room:
+    if text + count + COUNT_BYTES > capacity:
         return 0
-    _write_words(<unsigned char*> to + text, to, words, sizes, count, left)
+    _write_args(<unsigned char*> to + text, to, argv, sizes, count, left)
     memcpy(to + text + count, &short_count, COUNT_BYTES)
     return text + count + COUNT_BYTES
 
@@ -334,10 +334,10 @@ cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t 
     _put_small(key, record, end - start, count)
 
 
-cdef void _splice_small(Key* key, size_t place, size_t gone, const Item* item) noexcept nogil:
-    """Replaces `gone` strings at index `place` with `item`."""
+cdef void _splice_small(Key* key, size_t position, size_t gone, const Item* item) noexcept nogil:
+    """Replaces `gone` strings at index `position` with `item`."""
     cdef Run run = small_run(key.record)
-    cdef Cut cut = cut_of(&run, place, gone)
+    cdef Cut cut = cut_of(&run, position, gone)
     cdef size_t text = spliced_text(&run, &cut, item)
     cdef size_t count = run.count - gone + 1
     cdef char* record = _new_small(key, text, count)
@@ -349,7 +349,7 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
     """Replaces the string at an index, which must exist."""
     cdef BigList* big
     cdef Cursor cursor
-    cdef Place place
+    cdef Place position
     cdef Item old = Item(NULL, 0)
     _expect(key, limits, 1, item.size, text_bytes(item.size) + 1)
     if not is_big(key.record):
@@ -357,18 +357,18 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
         return
     big = big_list(key.record)
     open_cursor(&cursor, key.record, index, 1)
-    place.chunk, place.at = cursor.chunk, cursor.place
+    position.chunk, position.at = cursor.chunk, cursor.position
     next_item(&cursor, &old)
     _count_packed(big, &old, -1)
     _count_packed(big, item, 1)
-    put_item(big, &place, 1, item)
+    put_item(big, &position, 1, item)
     _settle(key, limits)
 
 
 cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const Item* item, bint behind) noexcept nogil:
     """Inserts a string before (with `behind`, after) the first equal to `pivot`; False if there is none."""
     cdef BigList* big
-    cdef Place place
+    cdef Place position
     cdef Run run
     cdef size_t found = 0
     _expect(key, limits, 1, item.size, text_bytes(item.size) + 1)
@@ -380,13 +380,13 @@ cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const I
         _splice_small(key, found + behind, 0, item)
         return True
     big = big_list(key.record)
-    for place.chunk in range(big.size):
-        run = run_in(chunks_of(big) + place.chunk)
+    for position.chunk in range(big.size):
+        run = run_in(chunks_of(big) + position.chunk)
         found = 0
         find_equal(&run, &found, run.start, pivot)
         if found < run.count:
-            place.at = found + behind
-            put_item(big, &place, 0, item)
+            position.at = found + behind
+            put_item(big, &position, 0, item)
             _count_packed(big, item, 1)
             return True
     return False
@@ -426,7 +426,7 @@ cdef BigList* new_list() noexcept nogil:
     """An empty big list with one owner."""
     cdef BigList* big = <BigList*> allocate(sizeof(BigList))
     big.head.type, big.head.owners = &list_type, 1
-    big.memory, big.first, big.size, big.room, big.count = NULL, 0, 0, 0, 0
+    big.memory, big.first, big.size, big.capacity, big.count = NULL, 0, 0, 0, 0
     big.packed_bytes, big.is_quick = LISTPACK_BYTES, False
     return big
 

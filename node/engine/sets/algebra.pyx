@@ -12,16 +12,16 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.index cimport Index, add_new, close_index, is_indexed, open_index
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport is_big
-from node.engine.request cimport REFUSED, Key, Request
+from node.engine.request cimport FAILED, Key, Request
 from node.engine.values cimport big_bytes
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
 from node.engine.sets.value cimport (
-    DIGITS_MAX, Cursor, Draft, Member, approach_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,
+    DIGITS_MAX, Cursor, Draft, Member, prefetch_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,
     set_length, spell,
 )
 
@@ -63,8 +63,8 @@ cdef struct Outcome:
 # Sources
 
 
-cdef bint _read_sources(Request request, Sources* sources, int word, int count) noexcept nogil:
-    """Looks up `count` sets from argument `word` on; False if refused. Call `_close` in either case."""
+cdef bint _read_sources(Request request, Sources* sources, int arg, int count) noexcept nogil:
+    """Looks up `count` sets from argument `arg` on; False if refused. Call `_close` in either case."""
     cdef Key key
     cdef Source* source
     cdef int nth, found
@@ -73,8 +73,8 @@ cdef bint _read_sources(Request request, Sources* sources, int word, int count) 
     memset(sources.all, 0, count * sizeof(Source))
     for nth in range(count):
         source = &sources.all[nth]
-        found = read_set(request, &key, word + nth)
-        if found == REFUSED:
+        found = read_set(request, &key, arg + nth)
+        if found == FAILED:
             return False
         if found:
             source.record, source.size = key.record, set_length(key.record)
@@ -134,7 +134,7 @@ cdef int _chosen(const Source* source, Member* members, int count, bint is_there
     if source.record == NULL:
         return 0 if is_there else count
     if source.index == NULL:
-        approach_members(source.record, members, count)
+        prefetch_members(source.record, members, count)
     for nth in range(count):
         if source.index != NULL:
             member = members[nth]
@@ -335,12 +335,12 @@ ctypedef void (*Operation)(Request request, Sources* sources, Outcome* outcome) 
 cdef int _reply_outcome(Request request, Operation operation) noexcept nogil:
     cdef Sources sources
     cdef Outcome outcome
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     outcome.stores, outcome.replies, outcome.count, outcome.limit = False, True, 0, 0
-    request.approach_keys(1, 1)
-    if _read_sources(request, &sources, 1, request.count - 1):
+    request.prefetch_keys(1, 1)
+    if _read_sources(request, &sources, 1, request.argc - 1):
         operation(request, &sources, &outcome)
-        request.put_head(place, set_head(request), outcome.count)
+        request.put_head(position, set_head(request), outcome.count)
     _close(&sources)
     return 0
 
@@ -363,8 +363,8 @@ cdef int _store_outcome(Request request, Operation operation, const char* event)
     cdef bint is_read
     memset(&outcome, 0, sizeof(Outcome))
     outcome.stores = True
-    request.approach_keys(1, 1)
-    is_read = _read_sources(request, &sources, 2, request.count - 2) and _has_memory(request, &sources, operation)
+    request.prefetch_keys(1, 1)
+    is_read = _read_sources(request, &sources, 2, request.argc - 2) and _has_memory(request, &sources, operation)
     if is_read:
         operation(request, &sources, &outcome)
     _close(&sources)
@@ -399,17 +399,17 @@ cdef int sintercard(Request request) noexcept nogil:
     cdef Sources sources
     cdef Outcome outcome
     cdef int64_t count
-    cdef int word
-    if not parse_integer(request.words[1], request.sizes[1], &count) or count < 1:
-        return request.refuse(b"ERR numkeys should be greater than 0")
-    if count > request.count - 2:
-        return request.refuse(b"ERR Number of keys can't be greater than number of args")
+    cdef int arg
+    if not parse_integer(request.argv[1], request.sizes[1], &count) or count < 1:
+        return request.reply_error(b"ERR numkeys should be greater than 0")
+    if count > request.argc - 2:
+        return request.reply_error(b"ERR Number of keys can't be greater than number of args")
     outcome.stores, outcome.replies, outcome.count, outcome.limit = False, False, 0, 0
-    for word in range(2 + <int> count, request.count, 2):
-        if word + 1 == request.count or not request.is_word(word, b"limit"):
-            return request.refuse_syntax()
-        if not parse_integer(request.words[word + 1], request.sizes[word + 1], &outcome.limit) or outcome.limit < 0:
-            return request.refuse(b"ERR LIMIT can't be negative")
+    for arg in range(2 + <int> count, request.argc, 2):
+        if arg + 1 == request.argc or not request.arg_is(arg, b"limit"):
+            return request.reply_syntax_error()
+        if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &outcome.limit) or outcome.limit < 0:
+            return request.reply_error(b"ERR LIMIT can't be negative")
     if _read_sources(request, &sources, 2, <int> count):
         _intersect(request, &sources, &outcome)
         if outcome.limit:
@@ -431,31 +431,31 @@ INTERSECTION = "O(N K), N: members of the smallest of K sets"
 TOTAL = "O(N), N: members of all sets"
 
 compiled(
-    whole(sinter), b"SINTER", "Returns the members that several sets have in common.",
+    engine_handler(sinter), b"SINTER", "Returns the members that several sets have in common.",
     arity=-2, since="1.0.0", complexity=INTERSECTION, **READS,
 )
 compiled(
-    whole(sunion), b"SUNION", "Returns the union of several sets.",
+    engine_handler(sunion), b"SUNION", "Returns the union of several sets.",
     arity=-2, since="1.0.0", complexity=TOTAL, **READS,
 )
 compiled(
-    whole(sdiff), b"SDIFF", "Returns the members of the first set that are in none of the other sets.",
+    engine_handler(sdiff), b"SDIFF", "Returns the members of the first set that are in none of the other sets.",
     arity=-2, since="1.0.0", complexity=TOTAL, **READS,
 )
 compiled(
-    whole(sinterstore), b"SINTERSTORE", "Stores the members that several sets have in common; returns their number.",
+    engine_handler(sinterstore), b"SINTERSTORE", "Stores the members that several sets have in common; returns their number.",
     arity=-3, since="1.0.0", complexity=INTERSECTION, **STORES,
 )
 compiled(
-    whole(sunionstore), b"SUNIONSTORE", "Stores the union of several sets; returns its size.",
+    engine_handler(sunionstore), b"SUNIONSTORE", "Stores the union of several sets; returns its size.",
     arity=-3, since="1.0.0", complexity=TOTAL, **STORES,
 )
 compiled(
-    whole(sdiffstore), b"SDIFFSTORE",
+    engine_handler(sdiffstore), b"SDIFFSTORE",
     "Stores the members of the first set that are in none of the other sets; returns their number.",
     arity=-3, since="1.0.0", complexity=TOTAL, **STORES,
 )
 compiled(
-    whole(sintercard), b"SINTERCARD", "Counts the members that several sets have in common, up to an optional limit.",
+    engine_handler(sintercard), b"SINTERCARD", "Counts the members that several sets have in common, up to an optional limit.",
     arity=-3, since="7.0.0", flags=READONLY, keys=[counted_keys(1, RO | ACCESS)], complexity=INTERSECTION, **OF_SETS,
 )

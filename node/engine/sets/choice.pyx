@@ -7,7 +7,7 @@ SPOP is propagated as an SREM of the popped members, or as DEL if its count took
 from libc.stdint cimport int64_t
 from libc.string cimport memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.counts cimport signed_count
 from node.engine.index cimport Index, add_new, close_index, open_index
 from node.engine.items cimport read_item, skip_item
@@ -15,7 +15,7 @@ from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.random cimport below
 from node.engine.records cimport is_big
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.sets.common cimport drop_if_empty, find_set, read_set, reply_all, reply_member, set_head
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, become, close_draft, draft_member, finish_draft, first_item, has_ints, next_member,
@@ -41,21 +41,21 @@ cdef int spop(Request request) noexcept nogil:
     cdef Key key
     cdef int64_t count = 1
     cdef int found
-    if request.count > 3:
-        return request.refuse_syntax()
-    if request.count == 3 and (not parse_integer(request.words[2], request.sizes[2], &count) or count < 0):
-        return request.refuse(b"ERR value is out of range, must be positive")
+    if request.argc > 3:
+        return request.reply_syntax_error()
+    if request.argc == 3 and (not parse_integer(request.argv[2], request.sizes[2], &count) or count < 0):
+        return request.reply_error(b"ERR value is out of range, must be positive")
     found = find_set(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    if request.count == 3:
+    if request.argc == 3:
         if found == MISSING or not count:
             return request.reply_length(set_head(request), 0)
         count = min(count, <int64_t> set_length(key.record))
         request.reply_length(set_head(request), count)
     elif found == MISSING:
         return request.reply_null()
-    if request.count == 3 and count == <int64_t> set_length(key.record):
+    if request.argc == 3 and count == <int64_t> set_length(key.record):
         _take_all(request, &key)
         return 0
     if count <= FEW or (is_big(key.record) and (<int64_t> set_length(key.record) - count) * 5 > count):
@@ -71,7 +71,7 @@ cdef void _take_all(Request request, Key* key) noexcept nogil:
     reply_all(request, key.record)
     request.changed(key, c"s", b"spop")
     request.remove(key)
-    request.retell_removal(key)
+    request.rewrite_as_del(key)
 
 
 cdef void _tell(Request request, const Key* key, Member* member, int64_t nth, int64_t count) noexcept nogil:
@@ -81,10 +81,10 @@ cdef void _tell(Request request, const Key* key, Member* member, int64_t nth, in
     spell(&spelled, digits)
     request.reply_bulk(spelled.text, spelled.size)
     if nth % TOLD_MAX == 0:
-        request.retell(2 + <int> min(<int64_t> TOLD_MAX, count - nth))
-        request.retell_word(b"SREM", 4)
-        request.retell_word(key.name, key.size)
-    request.retell_word(spelled.text, spelled.size)
+        request.rewrite(2 + <int> min(<int64_t> TOLD_MAX, count - nth))
+        request.rewrite_arg(b"SREM", 4)
+        request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(spelled.text, spelled.size)
 
 
 cdef void _take_one_by_one(Request request, Key* key, int64_t count) noexcept nogil:
@@ -106,7 +106,7 @@ cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
     cdef int64_t nth = 0
     cdef int kind
     memset(&rest, 0, sizeof(Draft))
-    rest.has_words = not has_ints(key.record)
+    rest.has_args = not has_ints(key.record)
     open_cursor(&cursor, key.record)
     while next_member(&cursor, &member):
         if <int64_t> below(&request.random, left) < count - nth:
@@ -128,15 +128,15 @@ cdef int srandmember(Request request) noexcept nogil:
     cdef Member member
     cdef int64_t count = 1
     cdef int found
-    if request.count > 3:
-        return request.refuse_syntax()
-    if request.count == 3:
+    if request.argc > 3:
+        return request.reply_syntax_error()
+    if request.argc == 3:
         if not signed_count(request, 2, &count):
             return 0
     found = read_set(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    if request.count == 2:
+    if request.argc == 2:
         if found == MISSING:
             return request.reply_null()
         random_member(key.record, &member, &request.random)
@@ -145,7 +145,7 @@ cdef int srandmember(Request request) noexcept nogil:
     if found == MISSING or not count:
         return request.reply(b"*0\r\n", 4)
     if count < -REPEATS_MAX:
-        return request.refuse(b"ERR value is out of range")
+        return request.reply_error(b"ERR value is out of range")
     if count < 0:
         request.reply_length(c"*", -count)
         _reply_repeats(request, key.record, -count)
@@ -247,12 +247,12 @@ cdef void _reply_many(Request request, const char* record, int64_t count) noexce
 OF_SETS = {"group": "set", "categories": ["set"], "tips": ["nondeterministic_output"]}
 
 compiled(
-    whole(spop), b"SPOP", "Removes and returns a random member of a set, or up to a count of members.",
+    engine_handler(spop), b"SPOP", "Removes and returns a random member of a set, or up to a count of members.",
     arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE)],
     complexity="O(M), M: members removed", **OF_SETS,
 )
 compiled(
-    whole(srandmember), b"SRANDMEMBER", "Returns random members of a set; they are distinct unless the count is negative.",
+    engine_handler(srandmember), b"SRANDMEMBER", "Returns random members of a set; they are distinct unless the count is negative.",
     arity=-2, since="1.0.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(M), M: members returned",
     **OF_SETS,
 )

@@ -9,15 +9,15 @@ from node.engine.values cimport release
 # Keys
 
 
-cdef int read_set(Request request, Key* key, int word) noexcept nogil:
-    """Looks up the set in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
-    request.read(key, word)
+cdef int read_set(Request request, Key* key, int arg) noexcept nogil:
+    """Looks up the set in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    request.read(key, arg)
     return of_type(request, key, is_set)
 
 
-cdef int find_set(Request request, Key* key, int word) noexcept nogil:
+cdef int find_set(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_set`, for write commands: counts neither a hit nor a miss."""
-    request.find(key, word)
+    request.find(key, arg)
     return of_type(request, key, is_set)
 
 
@@ -29,13 +29,13 @@ cdef bint drop_if_empty(Request request, Key* key) noexcept nogil:
     return True
 
 
-cdef int store_set(Request request, int word, Draft* draft, const char* event) noexcept nogil:
+cdef int store_set(Request request, int arg, Draft* draft, const char* event) noexcept nogil:
     """Stores a result over any existing value; an empty result removes the key. Replies with its size."""
     cdef Key key
     cdef const void* value
     cdef size_t size
     cdef int kind
-    request.find(&key, word)
+    request.find(&key, arg)
     if draft.count:
         kind = finish_draft(draft, &request.db.small, &value, &size)
         request.put(&key, kind, value, size)
@@ -51,9 +51,9 @@ cdef int store_set(Request request, int word, Draft* draft, const char* event) n
 # Members
 
 
-cdef void member_at(Request request, int word, Member* member) noexcept nogil:
-    """Makes a `Member` from argument `word`."""
-    member.text, member.size, member.hashed = request.words[word], request.sizes[word], 0
+cdef void member_at(Request request, int arg, Member* member) noexcept nogil:
+    """Makes a `Member` from argument `arg`."""
+    member.text, member.size, member.hashed = request.argv[arg], request.sizes[arg], 0
 
 
 cdef void reply_member(Request request, const Member* member) noexcept nogil:

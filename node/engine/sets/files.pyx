@@ -13,7 +13,7 @@ from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
-from node.engine.files.reading cimport Input, read_string, refuse, refuse_empty, signed_at, unsigned_at
+from node.engine.files.reading cimport Input, read_string, reply_error, reject_empty, signed_at, unsigned_at
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace.database cimport Limits
 from node.engine.records cimport TRUE, VALUE, is_big, key_bytes, key_of, new_record, value_of
@@ -52,7 +52,7 @@ cdef void _save_members(const char* record, Saving* to) noexcept nogil:
     cdef int left = STEP_ELEMENTS
     to.goes_on = False
     while left or not to.in_steps:
-        member = following(&big_set(record).table, &to.bucket, &to.place)
+        member = following(&big_set(record).table, &to.bucket, &to.position)
         if member == NULL:
             return
         write_string(&to.out, key_of(member), key_bytes(member), to.compresses)
@@ -67,7 +67,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         _save_ints(record, to)
         return SET_INTS
     if not to.goes_on:
-        to.bucket = to.place = 0
+        to.bucket = to.position = 0
         write_length(&to.out, set_length(record))
     if is_big(record):
         _save_members(record, to)
@@ -94,15 +94,15 @@ cdef bint _load_ints(Input* data, const Limits* limits, Loaded* value) noexcept 
         return False
     numbers = <const unsigned char*> text.start + INTS_HEADER_BYTES
     if text.size < INTS_HEADER_BYTES:
-        return refuse(data, b"an intset with an incomplete header")
+        return reply_error(data, b"an intset with an incomplete header")
     width, count = <int> unsigned_at(numbers - 8, 4), unsigned_at(numbers - 4, 4)
     if width not in (2, 4, 8) or text.size - INTS_HEADER_BYTES != width * count:
-        return refuse(data, b"an intset with a wrong integer width or count")
+        return reply_error(data, b"an intset with a wrong integer width or count")
     if not count:
-        return refuse_empty(data)
+        return reject_empty(data)
     for at in range(1, count):
         if signed_at(numbers + (at - 1) * width, width) >= signed_at(numbers + at * width, width):
-            return refuse(data, b"an intset that is out of order")
+            return reply_error(data, b"an intset that is out of order")
     strict.set_entries = 0
     memset(&draft, 0, sizeof(Draft))
     member.text, member.hashed = NULL, 0
@@ -155,7 +155,7 @@ cdef bint _load_big(Elements* members, Input* data, Loaded* value) noexcept nogi
     while members.number < stop and next_element(members, data, &value.text, &text):
         fill_in(&filling, new_record(text.start, text.size, TRUE, NULL, 0, 0, NULL))
     if not end_filling(&filling):
-        return refuse(data, b"a duplicate member")
+        return reply_error(data, b"a duplicate member")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if members.form != ONE_BY_ONE else members.count - members.number

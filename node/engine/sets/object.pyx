@@ -45,13 +45,13 @@ cdef class Set(Held):
 
     def __iter__(self):
         """The members; the set must not change meanwhile. Raises RuntimeError, as a dict does, when it has grown."""
-        cdef size_t count = set_length(self.record), bucket = 0, place = 0
+        cdef size_t count = set_length(self.record), bucket = 0, position = 0
         cdef const char* record
         if not is_big(self.record):
             yield from self.members()
             return
         while set_length(self.record) == count:
-            record = following(&big_set(self.record).table, &bucket, &place)
+            record = following(&big_set(self.record).table, &bucket, &position)
             if record == NULL:
                 return
             yield PyBytes_FromStringAndSize(key_of(record), key_bytes(record))

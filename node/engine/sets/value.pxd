@@ -38,13 +38,13 @@ cdef struct Cursor:  # iterates over members
     const char* item  # the next member of a small set
     int width  # bytes per integer; 0: the members are strings
     const Table* table  # NULL for a small set
-    size_t bucket, place
+    size_t bucket, position
 
 
 cdef struct Draft:  # builds a set from distinct members; all zeros: empty
     Buffer items  # starts with space for their count
     int64_t count, longest
-    bint has_words  # some member is not an integer
+    bint has_args  # some member is not an integer
     BigSet* big  # holds all members once they are too many or too long
 
 
@@ -139,7 +139,7 @@ cdef inline bint next_member(Cursor* cursor, Member* member) noexcept nogil:
     cursor.left -= 1
     member.hashed = 0
     if cursor.table != NULL:
-        record = following(cursor.table, &cursor.bucket, &cursor.place)
+        record = following(cursor.table, &cursor.bucket, &cursor.position)
         member.text, member.size = key_of(record), key_bytes(record)
     elif cursor.width:
         member.text, member.number = NULL, integer_in(cursor.item, cursor.width, 0)
@@ -150,7 +150,7 @@ cdef inline bint next_member(Cursor* cursor, Member* member) noexcept nogil:
 
 
 cdef void open_cursor(Cursor* cursor, const char* record) noexcept nogil
-cdef void approach_members(const char* record, Member* members, int count) noexcept nogil
+cdef void prefetch_members(const char* record, Member* members, int count) noexcept nogil
 cdef bint has_member(const char* record, const Member* member) noexcept nogil
 cdef void random_member(const char* record, Member* member, uint64_t* random) noexcept nogil
 

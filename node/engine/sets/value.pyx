@@ -27,7 +27,7 @@ from node.engine.records cimport (
     value_of,
 )
 from node.engine.table cimport (
-    approach_entry, bucket_of, close_some, find, following, hash_of, insert, open_table, place_of, prefetch, put_back,
+    prefetch_entry, bucket_of, close_some, find, following, hash_of, insert, open_table, place_of, prefetch, put_back,
     random_record, record_at, records_bytes, replace, table_bytes, take,
 )
 from node.engine.values cimport register_type
@@ -42,7 +42,7 @@ cdef enum:
 cdef void open_cursor(Cursor* cursor, const char* record) noexcept nogil:
     """Puts a cursor before the first member."""
     cursor.left = set_length(record)
-    cursor.bucket = cursor.place = 0
+    cursor.bucket = cursor.position = 0
     cursor.table, cursor.width = NULL, 0
     if is_big(record):
         cursor.table = &big_set(record).table
@@ -52,7 +52,7 @@ cdef void open_cursor(Cursor* cursor, const char* record) noexcept nogil:
         cursor.item = first_item(record)
 
 
-cdef void approach_members(const char* record, Member* members, int count) noexcept nogil:
+cdef void prefetch_members(const char* record, Member* members, int count) noexcept nogil:
     """Prefetches, for all these members together, the memory that `has_member` and the like will touch."""
     cdef const Table* table
     cdef Member spelled
@@ -69,15 +69,15 @@ cdef void approach_members(const char* record, Member* members, int count) noexc
         bucket = bucket_of(table, members[nth].hashed)
         prefetch(&bucket.entries[place_of(members[nth].hashed, bucket.capacity)])
     for nth in range(count):
-        approach_entry(table, members[nth].hashed)
+        prefetch_entry(table, members[nth].hashed)
 
 
 cdef inline uint64_t _hash(const Member* member) noexcept nogil:
     return member.hashed if member.hashed else hash_of(member.text, member.size)
 
 
-cdef bint _find_int(const char* record, int64_t number, size_t* place) noexcept nogil:
-    """Whether a number is present. Sets `place` to its index, or to where it would be inserted."""
+cdef bint _find_int(const char* record, int64_t number, size_t* position) noexcept nogil:
+    """Whether a number is present. Sets `position` to its index, or to where it would be inserted."""
     cdef size_t low = 0, high = set_length(record), middle, count = high
     cdef const char* numbers = value_of(record)
     cdef int width = width_of(record)
@@ -87,22 +87,22 @@ cdef bint _find_int(const char* record, int64_t number, size_t* place) noexcept 
             low = middle + 1
         else:
             high = middle
-    place[0] = low
+    position[0] = low
     return low < count and integer_in(numbers, width, low) == number
 
 
 cdef bint has_member(const char* record, const Member* member) noexcept nogil:
-    cdef size_t place
+    cdef size_t position
     cdef char[DIGITS_MAX] digits
     cdef Member spelled = member[0]
     if has_ints(record):
         return (member.text == NULL or parse_integer(member.text, member.size, &spelled.number)) and _find_int(
-            record, spelled.number, &place
+            record, spelled.number, &position
         )
     spell(&spelled, digits)
     if is_big(record):
         return find(&big_set(record).table, spelled.text, spelled.size, _hash(&spelled)) != NULL
-    return find_item(first_item(record), items_end(record), spelled.text, spelled.size, &place) != NULL
+    return find_item(first_item(record), items_end(record), spelled.text, spelled.size, &position) != NULL
 
 
 cdef void random_member(const char* record, Member* member, uint64_t* random) noexcept nogil:
@@ -134,8 +134,8 @@ cdef void become(Key* key, int kind, const void* value, size_t size) noexcept no
     key.record = record_at(key.entry)
 
 
-cdef void _stretch(Key* key, size_t place, size_t gone, size_t more) noexcept nogil:
-    key.record = stretched_record(key.record, place, gone, more)
+cdef void _stretch(Key* key, size_t position, size_t gone, size_t more) noexcept nogil:
+    key.record = stretched_record(key.record, position, gone, more)
     put_back(key.entry, key.record)
 
 
@@ -176,7 +176,7 @@ cdef void _make_strings(Key* key, const Limits* limits, size_t size) noexcept no
         _make_big(key)
         return
     memset(&draft, 0, sizeof(Draft))
-    draft.has_words = True
+    draft.has_args = True
     open_cursor(&cursor, key.record)
     while next_member(&cursor, &member):
         draft_member(&draft, limits, &member)
@@ -186,12 +186,12 @@ cdef void _make_strings(Key* key, const Limits* limits, size_t size) noexcept no
 
 
 cdef bint _add_int(Key* key, const Limits* limits, int64_t number) noexcept nogil:
-    cdef size_t place, count = set_length(key.record), at
+    cdef size_t position, count = set_length(key.record), at
     cdef int width = width_of(key.record), needed = width_for(number)
     cdef const char* old = key.record
     cdef char* wider
     cdef int64_t each
-    if _find_int(key.record, number, &place):
+    if _find_int(key.record, number, &position):
         return False
     if needed > width:
         wider = changed_record(old, ints_kind(needed), NULL, needed * count)
@@ -201,8 +201,8 @@ cdef bint _add_int(Key* key, const Limits* limits, int64_t number) noexcept nogi
         replace(key.entry, wider)
         key.record = wider
         width = needed
-    _stretch(key, place * width, 0, width)
-    memcpy(value_of(key.record) + place * width, &number, width)
+    _stretch(key, position * width, 0, width)
+    memcpy(value_of(key.record) + position * width, &number, width)
     if <int64_t> count >= min(limits.set_ints, <int64_t> INTS_MAX):
         _make_big(key)
     return True
@@ -211,18 +211,18 @@ cdef bint _add_int(Key* key, const Limits* limits, int64_t number) noexcept nogi
 cdef bint add_member(Key* key, const Limits* limits, const Member* member) noexcept nogil:
     """Adds a member, which must have a text; False if present. Converts a set that exceeds the limits."""
     cdef int64_t number
-    cdef size_t place
+    cdef size_t position
     if has_ints(key.record):
         if parse_integer(member.text, member.size, &number):
             return _add_int(key, limits, number)
         _make_strings(key, limits, member.size)
     if not is_big(key.record):
-        if find_item(first_item(key.record), items_end(key.record), member.text, member.size, &place) != NULL:
+        if find_item(first_item(key.record), items_end(key.record), member.text, member.size, &position) != NULL:
             return False
         if small_count(key.record) < limits.set_entries and <int64_t> member.size <= limits.set_value:
-            place = value_bytes(key.record)
-            _stretch(key, place, 0, item_bytes(member.size))
-            write_item(value_of(key.record) + place, member.text, member.size)
+            position = value_bytes(key.record)
+            _stretch(key, position, 0, item_bytes(member.size))
+            write_item(value_of(key.record) + position, member.text, member.size)
             _add_count(key, 1)
             return True
         _make_big(key)
@@ -235,15 +235,15 @@ cdef bint remove_member(Key* key, const Member* member) noexcept nogil:
     cdef Member spelled = member[0]
     cdef const char* item
     cdef char* record
-    cdef size_t place
+    cdef size_t position
     cdef int width
     if has_ints(key.record):
         if member.text != NULL and not parse_integer(member.text, member.size, &spelled.number):
             return False
-        if not _find_int(key.record, spelled.number, &place):
+        if not _find_int(key.record, spelled.number, &position):
             return False
         width = width_of(key.record)
-        _stretch(key, place * width, width, 0)
+        _stretch(key, position * width, width, 0)
         return True
     spell(&spelled, digits)
     if is_big(key.record):
@@ -252,7 +252,7 @@ cdef bint remove_member(Key* key, const Member* member) noexcept nogil:
             return False
         free_record(record)
         return True
-    item = find_item(first_item(key.record), items_end(key.record), spelled.text, spelled.size, &place)
+    item = find_item(first_item(key.record), items_end(key.record), spelled.text, spelled.size, &position)
     if item == NULL:
         return False
     _add_count(key, -1)
@@ -293,10 +293,10 @@ cdef void draft_member(Draft* draft, const Limits* limits, const Member* member)
     write_item(reserve(&draft.items, item_bytes(spelled.size)), spelled.text, spelled.size)
     draft.items.size += item_bytes(spelled.size)
     draft.longest = max(draft.longest, <int64_t> spelled.size)
-    if not draft.has_words and member.text != NULL:
-        draft.has_words = not parse_integer(spelled.text, spelled.size, &number)
+    if not draft.has_args and member.text != NULL:
+        draft.has_args = not parse_integer(spelled.text, spelled.size, &number)
     if draft.count > limits.set_entries or draft.longest > limits.set_value:
-        if draft.has_words or draft.count > min(limits.set_ints, <int64_t> INTS_MAX):
+        if draft.has_args or draft.count > min(limits.set_ints, <int64_t> INTS_MAX):
             _enlarge(draft)
 
 
@@ -318,7 +318,7 @@ cdef int finish_draft(Draft* draft, const Limits* limits, const void** value, si
     if draft.big != NULL:
         value[0], size[0] = &draft.big, 8
         return VALUE
-    if not draft.has_words and draft.count <= min(limits.set_ints, <int64_t> INTS_MAX):
+    if not draft.has_args and draft.count <= min(limits.set_ints, <int64_t> INTS_MAX):
         return _finish_ints(draft, value, size)
     if not draft.items.size:
         reserve(&draft.items, COUNT_BYTES)
@@ -385,11 +385,11 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
 cdef Value* _copy(const Value* value) noexcept nogil:
     cdef const BigSet* set = <const BigSet*> value
     cdef BigSet* other = new_set()
-    cdef size_t bucket = 0, place = 0
-    cdef const char* record = following(&set.table, &bucket, &place)
+    cdef size_t bucket = 0, position = 0
+    cdef const char* record = following(&set.table, &bucket, &position)
     while record != NULL:
         insert(&other.table, changed_record(record, TRUE, NULL, 0), hash_of(key_of(record), key_bytes(record)))
-        record = following(&set.table, &bucket, &place)
+        record = following(&set.table, &bucket, &position)
     return &other.head
 
 

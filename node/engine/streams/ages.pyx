@@ -19,7 +19,7 @@ from node.engine.streams.order cimport (
 )
 
 
-cdef inline StreamId _place_of(const Delivery* delivery) noexcept nogil:
+cdef inline StreamId _position_of(const Delivery* delivery) noexcept nogil:
     cdef uint64_t turn = (<const Aged*> delivery).turn
     return make_id(0 if delivery.consumer == NULL else <uint64_t> max(delivery.time_ms, 0) + 1, turn)
 
@@ -28,19 +28,19 @@ cdef void keep_ages(Group* group) noexcept nogil:
     """Starts tracking ages for a group. Deliveries with the same time are ordered by ID."""
     cdef Order pending = group.pending
     cdef Delivery* delivery
-    cdef Place place
+    cdef Place position
     if group.ages != NULL:
         return
     group.ages = <Ages*> allocate(sizeof(Ages))
     open_order(&group.ages.order, sizeof(Age))
     group.ages.turns = group.ages.given_back = 0
     open_order(&group.pending, sizeof(Aged))
-    to_first(&place)
-    while place.chunk < pending.size:
-        delivery = <Delivery*> add_to(&group.pending, id_of(entry_at(&pending, &place)))
-        memcpy(delivery, entry_at(&pending, &place), sizeof(Delivery))
+    to_first(&position)
+    while position.chunk < pending.size:
+        delivery = <Delivery*> add_to(&group.pending, id_of(entry_at(&pending, &position)))
+        memcpy(delivery, entry_at(&pending, &position), sizeof(Delivery))
         put_age(group, delivery)
-        move_on(&pending, &place)
+        move_on(&pending, &position)
     close_order(&pending)
 
 
@@ -51,14 +51,14 @@ cdef void put_age(Group* group, Delivery* delivery) noexcept nogil:
         ages.turns += 1
         ages.given_back += delivery.consumer == NULL
         (<Aged*> delivery).turn = ages.turns
-        (<Age*> add_to(&ages.order, _place_of(delivery))).id = delivery.id
+        (<Age*> add_to(&ages.order, _position_of(delivery))).id = delivery.id
 
 
 cdef void drop_age(Group* group, const Delivery* delivery) noexcept nogil:
     """Removes a delivery from the age order. Call this before changing or removing the delivery."""
     if group.ages != NULL:
         group.ages.given_back -= delivery.consumer == NULL
-        take_from(&group.ages.order, _place_of(delivery))
+        take_from(&group.ages.order, _position_of(delivery))
 
 
 cdef void copy_ages(const Group* group, Group* other) noexcept nogil:

@@ -10,13 +10,13 @@ Source: the pages of these commands; t_stream.c of Redis 7.2 for the order of ch
 from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t, uint32_t
 
 from node.engine.buffer cimport Buffer, append, close
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.numbers cimport parse_integer
-from node.engine.request cimport FOUND, NOT_RETOLD, REFUSED, Key, Request
+from node.engine.request cimport FOUND, NOT_REWRITTEN, FAILED, Key, Request
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.common cimport (
-    exact_id, high_id, low_id, read_stream, reply_entry, reply_id, reply_owner, retell_acknowledged, retell_claim, retell_consumer,
-    retell_position,
+    exact_id, high_id, low_id, read_stream, reply_entry, reply_id, reply_owner, rewrite_acknowledged, rewrite_claim, rewrite_consumer,
+    rewrite_position,
 )
 from node.engine.streams.groups cimport Consumer, Delivery, Group, acknowledge, add_consumer, add_delivery, hand_over
 from node.engine.streams.ids cimport StreamId, parse_id
@@ -45,10 +45,10 @@ cdef Group* _read_group(Request request, Key* key) noexcept nogil:
     cdef int found = read_stream(request, key, 1)
     cdef Group* group = NULL
     if found == FOUND:
-        group = <Group*> find_name(&stream_of(key.record).groups, request.words[2], request.sizes[2])
-    if group == NULL and found != REFUSED:
-        request.refuse_word(b"NOGROUP No such key '", 1, b"' or consumer group '")
-        request.refuse_on(2, b"'")
+        group = <Group*> find_name(&stream_of(key.record).groups, request.argv[2], request.sizes[2])
+    if group == NULL and found != FAILED:
+        request.reply_error_with_arg(b"NOGROUP No such key '", 1, b"' or consumer group '")
+        request.append_error(2, b"'")
     return group
 
 
@@ -56,18 +56,18 @@ cdef int xack(Request request) noexcept nogil:
     cdef Key key
     cdef Group* group = NULL
     cdef StreamId id
-    cdef int word, acknowledged = 0, found = read_stream(request, &key, 1)
-    if found == REFUSED:
+    cdef int arg, acknowledged = 0, found = read_stream(request, &key, 1)
+    if found == FAILED:
         return 0
     if found:
-        group = <Group*> find_name(&stream_of(key.record).groups, request.words[2], request.sizes[2])
+        group = <Group*> find_name(&stream_of(key.record).groups, request.argv[2], request.sizes[2])
     if group == NULL:
         return request.reply_integer(0)
-    for word in range(3, request.count):
-        if not exact_id(request, word, &id):
+    for arg in range(3, request.argc):
+        if not exact_id(request, arg, &id):
             return 0
-    for word in range(3, request.count):
-        parse_id(request.words[word], request.sizes[word], 0, &id)
+    for arg in range(3, request.argc):
+        parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         acknowledged += acknowledge(group, id)
     if acknowledged:
         request.changed(&key, c"t", b"")
@@ -87,40 +87,40 @@ cdef struct Return:  # XNACK's parsed arguments
 cdef bint _read_return(Request request, Return* asked) noexcept nogil:
     """Parses XNACK's arguments; False if the request is refused."""
     cdef int64_t count
-    cdef int word = 4
+    cdef int arg = 4
     asked.mode = (
-        SILENT if request.is_word(3, b"silent") else FAIL if request.is_word(3, b"fail") else
-        FATAL if request.is_word(3, b"fatal") else 0
+        SILENT if request.arg_is(3, b"silent") else FAIL if request.arg_is(3, b"fail") else
+        FATAL if request.arg_is(3, b"fatal") else 0
     )
     if not asked.mode:
-        request.refuse(b"ERR mode must be SILENT, FAIL, or FATAL")
+        request.reply_error(b"ERR mode must be SILENT, FAIL, or FATAL")
         return False
     asked.first, asked.times, asked.forces = 0, NOT_GIVEN, False
-    while word < request.count:
-        if word + 1 < request.count and request.is_word(word, b"ids"):
-            if not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or not 0 < count <= INT32_MAX:
-                request.refuse(b"ERR numids must be a positive integer")
+    while arg < request.argc:
+        if arg + 1 < request.argc and request.arg_is(arg, b"ids"):
+            if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &count) or not 0 < count <= INT32_MAX:
+                request.reply_error(b"ERR numids must be a positive integer")
                 return False
-            if count > request.count - word - 2:
-                request.refuse(b"ERR number of IDs doesn't match numids")
+            if count > request.argc - arg - 2:
+                request.reply_error(b"ERR number of IDs doesn't match numids")
                 return False
-            asked.first, asked.count = word + 2, <int> count
-            word = asked.first + asked.count - 1
-        elif word + 1 < request.count and request.is_word(word, b"retrycount"):
-            word += 1
-            if not request.integer(word, &asked.times):
+            asked.first, asked.count = arg + 2, <int> count
+            arg = asked.first + asked.count - 1
+        elif arg + 1 < request.argc and request.arg_is(arg, b"retrycount"):
+            arg += 1
+            if not request.integer(arg, &asked.times):
                 return False
             if asked.times < 0:
-                request.refuse(b"ERR Invalid RETRYCOUNT value, must be >= 0")
+                request.reply_error(b"ERR Invalid RETRYCOUNT value, must be >= 0")
                 return False
-        elif request.is_word(word, b"force"):
+        elif request.arg_is(arg, b"force"):
             asked.forces = True
         else:
-            request.refuse_word(b"ERR Unrecognized XNACK option '", word, b"'")
+            request.reply_error_with_arg(b"ERR Unrecognized XNACK option '", arg, b"'")
             return False
-        word += 1
+        arg += 1
     if not asked.first:
-        request.refuse(b"ERR syntax error, expected IDS keyword")
+        request.reply_error(b"ERR syntax error, expected IDS keyword")
         return False
     return True
 
@@ -140,14 +140,14 @@ cdef int xnack(Request request) noexcept nogil:
     cdef Cursor cursor
     cdef Entry entry
     cdef StreamId id
-    cdef int word, given_back = 0
+    cdef int arg, given_back = 0
     if group == NULL or not _read_return(request, &asked):
         return 0
-    for word in range(asked.first, asked.first + asked.count):
-        if not exact_id(request, word, &id):
+    for arg in range(asked.first, asked.first + asked.count):
+        if not exact_id(request, arg, &id):
             return 0
-    for word in range(asked.first, asked.first + asked.count):
-        parse_id(request.words[word], request.sizes[word], 0, &id)
+    for arg in range(asked.first, asked.first + asked.count):
+        parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         delivery = <Delivery*> look_up(&group.pending, id)
         if delivery == NULL and not (asked.forces and find_entry(&cursor, stream_of(key.record), id, &entry)):
             continue
@@ -174,31 +174,31 @@ cdef int xpending(Request request) noexcept nogil:
     cdef StreamId low, high
     cdef int64_t most, min_idle_ms = 0
     cdef int at = 3
-    if request.count > 3:
-        if not 6 <= request.count <= 9:
-            return request.refuse_syntax()
-        if request.is_word(3, b"idle"):
+    if request.argc > 3:
+        if not 6 <= request.argc <= 9:
+            return request.reply_syntax_error()
+        if request.arg_is(3, b"idle"):
             if not request.integer(4, &min_idle_ms):
                 return 0
-            if request.count < 8:
-                return request.refuse_syntax()
+            if request.argc < 8:
+                return request.reply_syntax_error()
             at = 5
         if not request.integer(at + 2, &most) or not low_id(request, at, &low) or not high_id(request, at + 1, &high):
             return 0
     group = _read_group(request, &key)
     if group == NULL:
         return 0
-    if request.count == 3:
+    if request.argc == 3:
         _reply_summary(request, group)
     else:
-        _reply_listing(request, group, low, high, most, min_idle_ms, at + 3 if at + 3 < request.count else 0)
+        _reply_listing(request, group, low, high, most, min_idle_ms, at + 3 if at + 3 < request.argc else 0)
     return 0
 
 
 cdef void _reply_summary(Request request, const Group* group) noexcept nogil:
     cdef const Consumer* consumer
     cdef Place first
-    cdef size_t place
+    cdef size_t position
     cdef int64_t replied = 0
     cdef uint32_t at
     request.reply(b"*4\r\n", 4)
@@ -211,7 +211,7 @@ cdef void _reply_summary(Request request, const Group* group) noexcept nogil:
     to_first(&first)
     reply_id(request, id_of(entry_at(&group.pending, &first)))
     reply_id(request, id_of(last_entry(&group.pending)))
-    place = request.out_bytes
+    position = request.out_bytes
     for at in range(group.consumers.count):
         consumer = <const Consumer*> group.consumers.items[at]
         if consumer.pending.count:
@@ -219,7 +219,7 @@ cdef void _reply_summary(Request request, const Group* group) noexcept nogil:
             request.reply_bulk(consumer.name.text, consumer.name.size)
             request.reply_integer_bulk(consumer.pending.count)
             replied += 1
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
 
 
 cdef void _reply_listing(
@@ -230,11 +230,11 @@ cdef void _reply_listing(
     cdef const Consumer* consumer
     cdef const Delivery* delivery
     cdef Place here
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     cdef int64_t replied = 0, idle_ms
     cdef StreamId id
     if of:
-        consumer = <const Consumer*> find_name(&group.consumers, request.words[of], request.sizes[of])
+        consumer = <const Consumer*> find_name(&group.consumers, request.argv[of], request.sizes[of])
         if consumer == NULL:
             request.reply(b"*0\r\n", 4)
             return
@@ -254,7 +254,7 @@ cdef void _reply_listing(
             request.reply_integer(delivery.count)
             replied += 1
         move_on(pending, &here)
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
 
 
 # Claiming
@@ -279,10 +279,10 @@ cdef void _begin_claims(Request request, Claims* claims) noexcept nogil:
     """Looks up or creates the claiming consumer, and updates its seen time."""
     cdef Group* group = claims.group
     claims.stream, claims.claimed, claims.has_changed = stream_of(claims.key.record), 0, False
-    claims.consumer = <Consumer*> find_name(&group.consumers, request.words[3], request.sizes[3])
+    claims.consumer = <Consumer*> find_name(&group.consumers, request.argv[3], request.sizes[3])
     claims.is_new = claims.consumer == NULL
     if claims.is_new:
-        claims.consumer = add_consumer(group, request.words[3], request.sizes[3], request.now_ms)
+        claims.consumer = add_consumer(group, request.argv[3], request.sizes[3], request.now_ms)
         request.changed(&claims.key, c"t", b"xgroup-createconsumer")
     claims.consumer.seen_ms = request.now_ms
 
@@ -309,12 +309,12 @@ cdef void _reply_claimed(
         reply_id(request, entry.id)
     else:
         reply_entry(request, cursor, entry)
-    retell_claim(request, &claims.key, claims.group, delivery)
+    rewrite_claim(request, &claims.key, claims.group, delivery)
 
 
 cdef void _forget(Request request, Claims* claims, const Delivery* delivery) noexcept nogil:
     """Removes a pending entry that was deleted from the stream."""
-    retell_acknowledged(request, &claims.key, claims.group, delivery.id)
+    rewrite_acknowledged(request, &claims.key, claims.group, delivery.id)
     acknowledge(claims.group, delivery.id)
     claims.has_changed = True
 
@@ -325,66 +325,66 @@ cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept 
     if claims.has_changed or has_moved:
         request.changed(&claims.key, c"t", b"")
     if has_moved and not claims.claimed:  # each claim carries the position
-        retell_position(request, &claims.key, claims.group)
+        rewrite_position(request, &claims.key, claims.group)
     if claims.is_new and not claims.claimed:  # CREATECONSUMER must be propagated first
-        if request.retold_count == NOT_RETOLD:
-            retell_consumer(request, &claims.key, claims.group, 3)
+        if request.rewritten_count == NOT_REWRITTEN:
+            rewrite_consumer(request, &claims.key, claims.group, 3)
             return
-        told = request.retold
-        request.retold.start, request.retold.size, request.retold.room = NULL, 0, 0
-        retell_consumer(request, &claims.key, claims.group, 3)
+        told = request.rewritten
+        request.rewritten.start, request.rewritten.size, request.rewritten.capacity = NULL, 0, 0
+        rewrite_consumer(request, &claims.key, claims.group, 3)
         if told.size:
-            append(&request.retold, told.start, told.size)
+            append(&request.rewritten, told.start, told.size)
         close(&told)
 
 
-cdef bint _read_claim_options(Request request, Claims* claims, int word) noexcept nogil:
-    """Parses XCLAIM's options from `word` on; False if the request is refused."""
+cdef bint _read_claim_options(Request request, Claims* claims, int arg) noexcept nogil:
+    """Parses XCLAIM's options from `arg` on; False if the request is refused."""
     cdef int64_t number
     cdef const char* wrong
     claims.forces = claims.only_ids = False
     claims.count, claims.last_id, claims.time_ms = NOT_GIVEN, 0, request.now_ms
-    while word < request.count:
-        if request.is_word(word, b"force"):
+    while arg < request.argc:
+        if request.arg_is(arg, b"force"):
             claims.forces = True
-        elif request.is_word(word, b"justid"):
+        elif request.arg_is(arg, b"justid"):
             claims.only_ids = True
-        elif word + 1 < request.count and request.is_word(word, b"lastid"):
-            word += 1
-            if not exact_id(request, word, &claims.last_id):
+        elif arg + 1 < request.argc and request.arg_is(arg, b"lastid"):
+            arg += 1
+            if not exact_id(request, arg, &claims.last_id):
                 return False
-        elif word + 1 < request.count and (
-            request.is_word(word, b"idle") or request.is_word(word, b"time") or request.is_word(word, b"retrycount")
+        elif arg + 1 < request.argc and (
+            request.arg_is(arg, b"idle") or request.arg_is(arg, b"time") or request.arg_is(arg, b"retrycount")
         ):
-            word += 1
-            if not parse_integer(request.words[word], request.sizes[word], &number):
+            arg += 1
+            if not parse_integer(request.argv[arg], request.sizes[arg], &number):
                 wrong = b"ERR Invalid RETRYCOUNT option argument for XCLAIM"
-                if request.is_word(word - 1, b"idle"):
+                if request.arg_is(arg - 1, b"idle"):
                     wrong = b"ERR Invalid IDLE option argument for XCLAIM"
-                elif request.is_word(word - 1, b"time"):
+                elif request.arg_is(arg - 1, b"time"):
                     wrong = b"ERR Invalid TIME option argument for XCLAIM"
-                request.refuse(wrong)
+                request.reply_error(wrong)
                 return False
-            if request.is_word(word - 1, b"retrycount"):
+            if request.arg_is(arg - 1, b"retrycount"):
                 claims.count = number if number >= 0 else NOT_GIVEN
-            elif request.is_word(word - 1, b"time"):
+            elif request.arg_is(arg - 1, b"time"):
                 claims.time_ms = number
             else:
                 claims.time_ms = request.now_ms - number if number >= 0 else request.now_ms
         else:
-            request.refuse_word(b"ERR Unrecognized XCLAIM option '", word, b"'")
+            request.reply_error_with_arg(b"ERR Unrecognized XCLAIM option '", arg, b"'")
             return False
-        word += 1
+        arg += 1
     # A time in the future or before 1970 comes from a wrong clock, which is no reason to fail. A primary's
     # clock may be ahead of ours.
-    if claims.time_ms < 0 or (claims.time_ms > request.now_ms and not request.obeys):
+    if claims.time_ms < 0 or (claims.time_ms > request.now_ms and not request.from_primary):
         claims.time_ms = request.now_ms
     return True
 
 
 cdef bint _read_min_idle(Request request, Claims* claims, const char* wrong) noexcept nogil:
-    if not parse_integer(request.words[4], request.sizes[4], &claims.min_idle_ms):
-        request.refuse(wrong)
+    if not parse_integer(request.argv[4], request.sizes[4], &claims.min_idle_ms):
+        request.reply_error(wrong)
         return False
     claims.min_idle_ms = max(claims.min_idle_ms, 0)
     return True
@@ -396,13 +396,13 @@ cdef int xclaim(Request request) noexcept nogil:
     cdef Entry entry
     cdef Delivery* delivery
     cdef StreamId id
-    cdef size_t place
-    cdef int word, end = 5
+    cdef size_t position
+    cdef int arg, end = 5
     cdef bint has_moved
     claims.group = _read_group(request, &claims.key)
     if claims.group == NULL or not _read_min_idle(request, &claims, b"ERR Invalid min-idle-time argument for XCLAIM"):
         return 0
-    while end < request.count and parse_id(request.words[end], request.sizes[end], 0, &id):
+    while end < request.argc and parse_id(request.argv[end], request.sizes[end], 0, &id):
         end += 1
     if not _read_claim_options(request, &claims, end):
         return 0
@@ -410,9 +410,9 @@ cdef int xclaim(Request request) noexcept nogil:
     if has_moved:
         claims.group.last_id = claims.last_id
     _begin_claims(request, &claims)
-    place = request.out_bytes
-    for word in range(5, end):
-        parse_id(request.words[word], request.sizes[word], 0, &id)
+    position = request.out_bytes
+    for arg in range(5, end):
+        parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         delivery = <Delivery*> look_up(&claims.group.pending, id)
         if delivery == NULL and not claims.forces:
             continue
@@ -428,7 +428,7 @@ cdef int xclaim(Request request) noexcept nogil:
                 claims.count if claims.count != NOT_GIVEN else 1 if claims.only_ids else 2
             )
             _reply_claimed(request, &claims, delivery, &cursor, &entry)
-    request.put_head(place, c"*", claims.claimed)
+    request.put_head(position, c"*", claims.claimed)
     _end_claims(request, &claims, has_moved)
     return 0
 
@@ -438,29 +438,29 @@ cdef int xautoclaim(Request request) noexcept nogil:
     cdef Buffer gone
     cdef StreamId start
     cdef int64_t most = COUNT_USUAL
-    cdef int word = 6
+    cdef int arg = 6
     if not _read_min_idle(request, &claims, b"ERR Invalid min-idle-time argument for XAUTOCLAIM"):
         return 0
     if not low_id(request, 5, &start):
         return 0
     claims.only_ids = False
-    while word < request.count:
-        if word + 1 < request.count and request.is_word(word, b"count"):
-            word += 1
-            if not parse_integer(request.words[word], request.sizes[word], &most) or not 1 <= most <= INT64_MAX // 16:
-                return request.refuse(b"ERR COUNT must be > 0")
-        elif request.is_word(word, b"justid"):
+    while arg < request.argc:
+        if arg + 1 < request.argc and request.arg_is(arg, b"count"):
+            arg += 1
+            if not parse_integer(request.argv[arg], request.sizes[arg], &most) or not 1 <= most <= INT64_MAX // 16:
+                return request.reply_error(b"ERR COUNT must be > 0")
+        elif request.arg_is(arg, b"justid"):
             claims.only_ids = True
         else:
-            return request.refuse_syntax()
-        word += 1
+            return request.reply_syntax_error()
+        arg += 1
     claims.group = _read_group(request, &claims.key)
     if claims.group == NULL:
         return 0
     claims.count, claims.time_ms = NOT_GIVEN, request.now_ms
     _begin_claims(request, &claims)
     request.reply(b"*3\r\n", 4)
-    gone.start, gone.size, gone.room = NULL, 0, 0
+    gone.start, gone.size, gone.capacity = NULL, 0, 0
     _claim_from(request, &claims, start, most, &gone)
     _reply_gone(request, &claims, &gone)
     close(&gone)
@@ -475,7 +475,7 @@ cdef void _claim_from(Request request, Claims* claims, StreamId start, int64_t m
     """
     cdef Order* pending = &claims.group.pending
     cdef int64_t attempts = most * ATTEMPTS, done = 0
-    cdef size_t place = request.out_bytes, behind
+    cdef size_t position = request.out_bytes, behind
     cdef StreamId following = 0
     cdef Delivery* delivery
     cdef Cursor cursor
@@ -497,7 +497,7 @@ cdef void _claim_from(Request request, Claims* claims, StreamId start, int64_t m
     behind = request.out_bytes
     reply_id(request, following)
     request.reply_length(c"*", claims.claimed)
-    request.put_before(place, behind)
+    request.put_before(position, behind)
 
 
 cdef void _reply_gone(Request request, Claims* claims, const Buffer* gone) noexcept nogil:
@@ -516,27 +516,27 @@ cdef void _reply_gone(Request request, Claims* claims, const Buffer* gone) noexc
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 
 compiled(
-    whole(xack), b"XACK", "Acknowledges entries, which removes them from a group's pending list; returns how many were pending.",
+    engine_handler(xack), b"XACK", "Acknowledges entries, which removes them from a group's pending list; returns how many were pending.",
     arity=-4, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )
 compiled(
-    whole(xnack), b"XNACK", "Releases pending entries, so that another consumer can claim them at once; returns how many.",
+    engine_handler(xnack), b"XNACK", "Releases pending entries, so that another consumer can claim them at once; returns how many.",
     arity=-7, since="8.8.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )
 compiled(
-    whole(xpending), b"XPENDING", "Returns the entries pending in a group, or a summary of them.",
+    engine_handler(xpending), b"XPENDING", "Returns the entries pending in a group, or a summary of them.",
     arity=-3, since="5.0.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)],
     complexity="O(log N + M), M: entries or consumers examined", tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
-    whole(xclaim), b"XCLAIM", "Transfers pending entries to a consumer; returns the entries claimed.",
+    engine_handler(xclaim), b"XCLAIM", "Transfers pending entries to a consumer; returns the entries claimed.",
     arity=-6, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
-    whole(xautoclaim), b"XAUTOCLAIM",
+    engine_handler(xautoclaim), b"XAUTOCLAIM",
     "Transfers entries that have been idle for a minimum time to a consumer; returns the entries claimed.",
     arity=-6, since="6.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(log N + COUNT)",
     tips=["nondeterministic_output"], **OF_STREAMS,

@@ -9,27 +9,27 @@ from node.engine.streams.ids cimport StreamId
 from node.engine.streams.value cimport Cursor, Entry
 
 
-cdef int read_stream(Request request, Key* key, int word) noexcept nogil
-cdef int find_stream(Request request, Key* key, int word) noexcept nogil
+cdef int read_stream(Request request, Key* key, int arg) noexcept nogil
+cdef int find_stream(Request request, Key* key, int arg) noexcept nogil
 cdef void create_stream(Request request, Key* key) noexcept nogil
 
-cdef bint exact_id(Request request, int word, StreamId* id) noexcept nogil
-cdef bint loose_id(Request request, int word, StreamId* id) noexcept nogil
-cdef bint low_id(Request request, int word, StreamId* id) noexcept nogil
-cdef bint high_id(Request request, int word, StreamId* id) noexcept nogil
+cdef bint exact_id(Request request, int arg, StreamId* id) noexcept nogil
+cdef bint loose_id(Request request, int arg, StreamId* id) noexcept nogil
+cdef bint low_id(Request request, int arg, StreamId* id) noexcept nogil
+cdef bint high_id(Request request, int arg, StreamId* id) noexcept nogil
 
 cdef void reply_id(Request request, StreamId id) noexcept nogil
 cdef void reply_owner(Request request, const Delivery* delivery) noexcept nogil
 cdef const char* reply_entry(Request request, const Cursor* cursor, const Entry* entry) noexcept nogil
 cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64_t most) noexcept nogil
 
-cdef void retell_text(Request request, const char* text) noexcept nogil
-cdef void retell_integer(Request request, int64_t number) noexcept nogil
-cdef void retell_id(Request request, StreamId id) noexcept nogil
-cdef void retell_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil
-cdef void retell_acknowledged(Request request, const Key* key, const Group* group, StreamId id) noexcept nogil
-cdef void retell_position(Request request, const Key* key, const Group* group) noexcept nogil
-cdef void retell_consumer(Request request, const Key* key, const Group* group, int consumer) noexcept nogil
+cdef void rewrite_text(Request request, const char* text) noexcept nogil
+cdef void rewrite_integer(Request request, int64_t number) noexcept nogil
+cdef void rewrite_id(Request request, StreamId id) noexcept nogil
+cdef void rewrite_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil
+cdef void rewrite_acknowledged(Request request, const Key* key, const Group* group, StreamId id) noexcept nogil
+cdef void rewrite_position(Request request, const Key* key, const Group* group) noexcept nogil
+cdef void rewrite_consumer(Request request, const Key* key, const Group* group, int consumer) noexcept nogil
 
-cdef void retell_ids(Request request, const char* name, const Key* key, const Group* group, const Buffer* ids) noexcept nogil
+cdef void rewrite_ids(Request request, const char* name, const Key* key, const Group* group, const Buffer* ids) noexcept nogil
 cdef bint drop_references(Request request, const Key* key, const Buffer* ids) noexcept nogil

@@ -24,15 +24,15 @@ cdef const char* INVALID_ID = b"ERR Invalid stream ID specified as stream comman
 # Keys
 
 
-cdef int read_stream(Request request, Key* key, int word) noexcept nogil:
-    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED if it is not a stream."""
-    request.read(key, word)
+cdef int read_stream(Request request, Key* key, int arg) noexcept nogil:
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED if it is not a stream."""
+    request.read(key, arg)
     return of_type(request, key, is_stream)
 
 
-cdef int find_stream(Request request, Key* key, int word) noexcept nogil:
+cdef int find_stream(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_stream`, but for writing: counts neither a hit nor a miss."""
-    request.find(key, word)
+    request.find(key, arg)
     return of_type(request, key, is_stream)
 
 
@@ -45,57 +45,57 @@ cdef void create_stream(Request request, Key* key) noexcept nogil:
 # Parsing IDs: each function refuses the request and returns False if the ID is invalid
 
 
-cdef bint _parse(Request request, int word, size_t start, uint64_t missing_seq, StreamId* id) noexcept nogil:
-    if parse_id(request.words[word] + start, request.sizes[word] - start, missing_seq, id):
+cdef bint _parse(Request request, int arg, size_t start, uint64_t missing_seq, StreamId* id) noexcept nogil:
+    if parse_id(request.argv[arg] + start, request.sizes[arg] - start, missing_seq, id):
         return True
-    request.refuse(INVALID_ID)
+    request.reply_error(INVALID_ID)
     return False
 
 
-cdef bint exact_id(Request request, int word, StreamId* id) noexcept nogil:
+cdef bint exact_id(Request request, int arg, StreamId* id) noexcept nogil:
     """Parses an ID. A missing sequence is 0."""
-    return _parse(request, word, 0, 0, id)
+    return _parse(request, arg, 0, 0, id)
 
 
-cdef bint _loose_id(Request request, int word, uint64_t missing_seq, StreamId* id) noexcept nogil:
-    cdef char first = request.words[word][0]
-    if request.sizes[word] == 1 and (first == c"-" or first == c"+"):
+cdef bint _loose_id(Request request, int arg, uint64_t missing_seq, StreamId* id) noexcept nogil:
+    cdef char first = request.argv[arg][0]
+    if request.sizes[arg] == 1 and (first == c"-" or first == c"+"):
         id[0] = 0 if first == c"-" else LAST_ID
         return True
-    return _parse(request, word, 0, missing_seq, id)
+    return _parse(request, arg, 0, missing_seq, id)
 
 
-cdef bint loose_id(Request request, int word, StreamId* id) noexcept nogil:
+cdef bint loose_id(Request request, int arg, StreamId* id) noexcept nogil:
     """Like `exact_id`, but also accepts `-` and `+` for the lowest and the highest ID."""
-    return _loose_id(request, word, 0, id)
+    return _loose_id(request, arg, 0, id)
 
 
-cdef inline bint _is_open(Request request, int word) noexcept nogil:
+cdef inline bint _is_open(Request request, int arg) noexcept nogil:
     """Whether an interval bound is exclusive."""
-    return request.sizes[word] > 1 and request.words[word][0] == c"("
+    return request.sizes[arg] > 1 and request.argv[arg][0] == c"("
 
 
-cdef bint low_id(Request request, int word, StreamId* id) noexcept nogil:
+cdef bint low_id(Request request, int arg, StreamId* id) noexcept nogil:
     """Parses the start of an interval; `(id` is exclusive."""
-    if not _is_open(request, word):
-        return _loose_id(request, word, 0, id)
-    if not _parse(request, word, 1, 0, id):
+    if not _is_open(request, arg):
+        return _loose_id(request, arg, 0, id)
+    if not _parse(request, arg, 1, 0, id):
         return False
     if id[0] == LAST_ID:
-        request.refuse(b"ERR invalid start ID for the interval")
+        request.reply_error(b"ERR invalid start ID for the interval")
         return False
     id[0] += 1
     return True
 
 
-cdef bint high_id(Request request, int word, StreamId* id) noexcept nogil:
+cdef bint high_id(Request request, int arg, StreamId* id) noexcept nogil:
     """Parses the end of an interval. A missing sequence is the highest possible."""
-    if not _is_open(request, word):
-        return _loose_id(request, word, ~<uint64_t> 0, id)
-    if not _parse(request, word, 1, ~<uint64_t> 0, id):
+    if not _is_open(request, arg):
+        return _loose_id(request, arg, ~<uint64_t> 0, id)
+    if not _parse(request, arg, 1, ~<uint64_t> 0, id):
         return False
     if not id[0]:
-        request.refuse(b"ERR invalid end ID for the interval")
+        request.reply_error(b"ERR invalid end ID for the interval")
         return False
     id[0] -= 1
     return True
@@ -143,98 +143,98 @@ cdef const char* reply_entry(Request request, const Cursor* cursor, const Entry*
 
 cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64_t most) noexcept nogil:
     """Replies with an array of at most `most` entries from the cursor up to `high`; returns how many."""
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     cdef int64_t replied = 0
     cdef Entry entry
     while replied < most and next_entry(cursor, &entry) and entry.id <= high:
         cursor.at, cursor.left = reply_entry(request, cursor, &entry), 1
         replied += 1
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
     return replied
 
 
 # Propagation
 
 
-cdef void retell_text(Request request, const char* text) noexcept nogil:
-    request.retell_word(text, strlen(text))
+cdef void rewrite_text(Request request, const char* text) noexcept nogil:
+    request.rewrite_arg(text, strlen(text))
 
 
-cdef void retell_integer(Request request, int64_t number) noexcept nogil:
+cdef void rewrite_integer(Request request, int64_t number) noexcept nogil:
     cdef char[20] text
-    request.retell_word(text, write_integer(text, number))
+    request.rewrite_arg(text, write_integer(text, number))
 
 
-cdef void retell_id(Request request, StreamId id) noexcept nogil:
+cdef void rewrite_id(Request request, StreamId id) noexcept nogil:
     cdef char[ID_TEXT_BYTES] text
-    request.retell_word(text, write_id(text, id))
+    request.rewrite_arg(text, write_id(text, id))
 
 
-cdef void _retell_names(Request request, const Key* key, const Group* group) noexcept nogil:
-    request.retell_word(key.name, key.size)
-    request.retell_word(group.name.text, group.name.size)
+cdef void _rewrite_names(Request request, const Key* key, const Group* group) noexcept nogil:
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(group.name.text, group.name.size)
 
 
-cdef void retell_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil:
+cdef void rewrite_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil:
     """Propagates a delivery as XCLAIM."""
     if not request.is_followed:
-        request.retell(0)
+        request.rewrite(0)
         return
-    request.retell(14)
-    retell_text(request, b"XCLAIM")
-    _retell_names(request, key, group)
-    request.retell_word(delivery.consumer.name.text, delivery.consumer.name.size)
-    retell_text(request, b"0")
-    retell_id(request, delivery.id)
-    retell_text(request, b"TIME")
-    retell_integer(request, delivery.time_ms)
-    retell_text(request, b"RETRYCOUNT")
-    retell_integer(request, delivery.count)
-    retell_text(request, b"FORCE")
-    retell_text(request, b"JUSTID")
-    retell_text(request, b"LASTID")
-    retell_id(request, group.last_id)
+    request.rewrite(14)
+    rewrite_text(request, b"XCLAIM")
+    _rewrite_names(request, key, group)
+    request.rewrite_arg(delivery.consumer.name.text, delivery.consumer.name.size)
+    rewrite_text(request, b"0")
+    rewrite_id(request, delivery.id)
+    rewrite_text(request, b"TIME")
+    rewrite_integer(request, delivery.time_ms)
+    rewrite_text(request, b"RETRYCOUNT")
+    rewrite_integer(request, delivery.count)
+    rewrite_text(request, b"FORCE")
+    rewrite_text(request, b"JUSTID")
+    rewrite_text(request, b"LASTID")
+    rewrite_id(request, group.last_id)
 
 
-cdef void retell_acknowledged(Request request, const Key* key, const Group* group, StreamId id) noexcept nogil:
+cdef void rewrite_acknowledged(Request request, const Key* key, const Group* group, StreamId id) noexcept nogil:
     """Propagates an XACK for an entry that is no longer pending."""
-    request.retell(4)
-    retell_text(request, b"XACK")
-    _retell_names(request, key, group)
-    retell_id(request, id)
+    request.rewrite(4)
+    rewrite_text(request, b"XACK")
+    _rewrite_names(request, key, group)
+    rewrite_id(request, id)
 
 
-cdef void retell_position(Request request, const Key* key, const Group* group) noexcept nogil:
+cdef void rewrite_position(Request request, const Key* key, const Group* group) noexcept nogil:
     """Propagates the group's position as XGROUP SETID."""
-    request.retell(7)
-    retell_text(request, b"XGROUP")
-    retell_text(request, b"SETID")
-    _retell_names(request, key, group)
-    retell_id(request, group.last_id)
-    retell_text(request, b"ENTRIESREAD")
-    retell_integer(request, group.entries_read)
+    request.rewrite(7)
+    rewrite_text(request, b"XGROUP")
+    rewrite_text(request, b"SETID")
+    _rewrite_names(request, key, group)
+    rewrite_id(request, group.last_id)
+    rewrite_text(request, b"ENTRIESREAD")
+    rewrite_integer(request, group.entries_read)
 
 
-cdef void retell_consumer(Request request, const Key* key, const Group* group, int consumer) noexcept nogil:
+cdef void rewrite_consumer(Request request, const Key* key, const Group* group, int consumer) noexcept nogil:
     """Propagates XGROUP CREATECONSUMER for the name in argument `consumer`."""
-    request.retell(5)
-    retell_text(request, b"XGROUP")
-    retell_text(request, b"CREATECONSUMER")
-    _retell_names(request, key, group)
-    request.retell_word(request.words[consumer], request.sizes[consumer])
+    request.rewrite(5)
+    rewrite_text(request, b"XGROUP")
+    rewrite_text(request, b"CREATECONSUMER")
+    _rewrite_names(request, key, group)
+    request.rewrite_arg(request.argv[consumer], request.sizes[consumer])
 
 
-cdef void retell_ids(Request request, const char* name, const Key* key, const Group* group, const Buffer* ids) noexcept nogil:
+cdef void rewrite_ids(Request request, const char* name, const Key* key, const Group* group, const Buffer* ids) noexcept nogil:
     """Propagates the command `name` with the key, the group (unless it is NULL) and the IDs."""
     cdef const StreamId* first = <const StreamId*> ids.start
     cdef size_t nth, count = ids.size // sizeof(StreamId)
-    request.retell(<int> count + (2 if group == NULL else 3))
-    retell_text(request, name)
-    request.retell_word(key.name, key.size)
+    request.rewrite(<int> count + (2 if group == NULL else 3))
+    rewrite_text(request, name)
+    request.rewrite_arg(key.name, key.size)
     if group != NULL:
-        request.retell_word(group.name.text, group.name.size)
+        request.rewrite_arg(group.name.text, group.name.size)
     for nth in range(count):
-        retell_id(request, first[nth])
+        rewrite_id(request, first[nth])
 
 
 # Groups
@@ -249,7 +249,7 @@ cdef bint drop_references(Request request, const Key* key, const Buffer* ids) no
     cdef size_t nth
     cdef uint32_t at
     cdef bint had_any = False
-    dropped.start, dropped.size, dropped.room = NULL, 0, 0
+    dropped.start, dropped.size, dropped.capacity = NULL, 0, 0
     for at in range(stream.groups.count):
         group = <Group*> stream.groups.items[at]
         dropped.size = 0
@@ -259,6 +259,6 @@ cdef bint drop_references(Request request, const Key* key, const Buffer* ids) no
                 append(&dropped, &id, sizeof(StreamId))
         if dropped.size:
             had_any = True
-            retell_ids(request, b"XACK", key, group, &dropped)
+            rewrite_ids(request, b"XACK", key, group, &dropped)
     close(&dropped)
     return had_any

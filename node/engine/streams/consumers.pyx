@@ -6,9 +6,9 @@ Source: the pages of its subcommands; t_stream.c of Redis 7.2 for the order of c
 
 from libc.stdint cimport int64_t
 
-from node.engine.command cimport whole
-from node.engine.request cimport FOUND, REFUSED, Key, Request
-from node.engine.streams.common cimport create_stream, exact_id, find_stream, loose_id, retell_integer
+from node.engine.command cimport engine_handler
+from node.engine.request cimport FOUND, FAILED, Key, Request
+from node.engine.streams.common cimport create_stream, exact_id, find_stream, loose_id, rewrite_integer
 from node.engine.streams.groups cimport (
     NOT_KNOWN, Group, add_consumer, add_group, remove_consumer, remove_group,
 )
@@ -23,8 +23,8 @@ from node.registry.spec import (
 )
 
 
-cdef int _refuse_words(Request request) noexcept nogil:
-    return request.refuse_word(
+cdef int _reject_args(Request request) noexcept nogil:
+    return request.reply_error_with_arg(
         b"ERR unknown subcommand or wrong number of arguments for '", 1, b"'. Try XGROUP HELP."
     )
 
@@ -33,7 +33,7 @@ cdef bint _find_stream(Request request, Key* key) noexcept nogil:
     """Looks up the stream; refuses the request and returns False if it is missing."""
     if find_stream(request, key, 2) == FOUND:
         return True
-    request.refuse(
+    request.reply_error(
         b"ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the "
         b"MKSTREAM option to create an empty stream automatically."
     )
@@ -45,31 +45,31 @@ cdef Group* _find_group(Request request, Key* key) noexcept nogil:
     cdef Group* group
     if not _find_stream(request, key):
         return NULL
-    group = <Group*> find_name(&stream_of(key.record).groups, request.words[3], request.sizes[3])
+    group = <Group*> find_name(&stream_of(key.record).groups, request.argv[3], request.sizes[3])
     if group == NULL:
-        request.refuse_word(b"NOGROUP No such consumer group '", 3, b"' for key name '")
-        request.refuse_on(2, b"'")
+        request.reply_error_with_arg(b"NOGROUP No such consumer group '", 3, b"' for key name '")
+        request.append_error(2, b"'")
     return group
 
 
 cdef bint _read_options(Request request, bint* creates, int64_t* entries_read) noexcept nogil:
     """Parses the options of CREATE, or of SETID if `creates` is NULL; False if the request is refused."""
-    cdef int word = 5
+    cdef int arg = 5
     entries_read[0] = NOT_KNOWN
-    while word < request.count:
-        if creates != NULL and request.is_word(word, b"mkstream"):
+    while arg < request.argc:
+        if creates != NULL and request.arg_is(arg, b"mkstream"):
             creates[0] = True
-        elif word + 1 < request.count and request.is_word(word, b"entriesread"):
-            word += 1
-            if not request.integer(word, entries_read):
+        elif arg + 1 < request.argc and request.arg_is(arg, b"entriesread"):
+            arg += 1
+            if not request.integer(arg, entries_read):
                 return False
             if entries_read[0] < NOT_KNOWN:
-                request.refuse(b"ERR value for ENTRIESREAD must be positive or -1")
+                request.reply_error(b"ERR value for ENTRIESREAD must be positive or -1")
                 return False
         else:
-            _refuse_words(request)
+            _reject_args(request)
             return False
-        word += 1
+        arg += 1
     return True
 
 
@@ -78,20 +78,20 @@ cdef int64_t _limited(Request request, const Key* key, int64_t entries_read) noe
     So a limited count is propagated as what it has become.
     """
     cdef int64_t added = stream_of(key.record).entries_added
-    cdef int word
-    if entries_read <= added or request.obeys:
+    cdef int arg
+    if entries_read <= added or request.from_primary:
         return entries_read
-    request.retell(request.count)
-    for word in range(request.count):
-        if word > 5 and request.is_word(word - 1, b"entriesread"):
-            retell_integer(request, added)
+    request.rewrite(request.argc)
+    for arg in range(request.argc):
+        if arg > 5 and request.arg_is(arg - 1, b"entriesread"):
+            rewrite_integer(request, added)
         else:
-            request.retell_word(request.words[word], request.sizes[word])
+            request.rewrite_arg(request.argv[arg], request.sizes[arg])
     return added
 
 
-cdef inline bint _is_last(Request request, int word) noexcept nogil:
-    return request.sizes[word] == 1 and request.words[word][0] == c"$"
+cdef inline bint _is_last(Request request, int arg) noexcept nogil:
+    return request.sizes[arg] == 1 and request.argv[arg][0] == c"$"
 
 
 cdef int create(Request request) noexcept nogil:
@@ -104,11 +104,11 @@ cdef int create(Request request) noexcept nogil:
     if not _read_options(request, &creates, &entries_read):
         return 0
     found = find_stream(request, &key, 2)
-    if found != FOUND and (found == REFUSED or not creates):
+    if found != FOUND and (found == FAILED or not creates):
         _find_stream(request, &key)
         return 0
-    if request.count > 8:
-        return _refuse_words(request)
+    if request.argc > 8:
+        return _reject_args(request)
     if not _is_last(request, 4):
         if not exact_id(request, 4, &id):
             return 0
@@ -116,9 +116,9 @@ cdef int create(Request request) noexcept nogil:
         id = stream_of(key.record).last_id
     if not found:
         create_stream(request, &key)
-    group = add_group(stream_of(key.record), request.words[3], request.sizes[3], id, NOT_KNOWN)
+    group = add_group(stream_of(key.record), request.argv[3], request.sizes[3], id, NOT_KNOWN)
     if group == NULL:
-        return request.refuse(b"BUSYGROUP Consumer Group name already exists")
+        return request.reply_error(b"BUSYGROUP Consumer Group name already exists")
     group.entries_read = _limited(request, &key, entries_read)
     request.changed(&key, c"t", b"xgroup-create")
     return request.reply(b"+OK\r\n", 5)
@@ -134,8 +134,8 @@ cdef int setid(Request request) noexcept nogil:
     group = _find_group(request, &key)
     if group == NULL:
         return 0
-    if request.count != 5 and request.count != 7:
-        return _refuse_words(request)
+    if request.argc != 5 and request.argc != 7:
+        return _reject_args(request)
     if _is_last(request, 4):
         id = stream_of(key.record).last_id
     elif not loose_id(request, 4, &id):
@@ -149,7 +149,7 @@ cdef int destroy(Request request) noexcept nogil:
     cdef Key key
     if not _find_stream(request, &key):
         return 0
-    if not remove_group(stream_of(key.record), request.words[3], request.sizes[3]):
+    if not remove_group(stream_of(key.record), request.argv[3], request.sizes[3]):
         return request.reply_integer(0)
     request.changed(&key, c"t", b"xgroup-destroy")
     return request.reply_integer(1)
@@ -160,7 +160,7 @@ cdef int createconsumer(Request request) noexcept nogil:
     cdef Group* group = _find_group(request, &key)
     if group == NULL:
         return 0
-    if add_consumer(group, request.words[4], request.sizes[4], request.now_ms) == NULL:
+    if add_consumer(group, request.argv[4], request.sizes[4], request.now_ms) == NULL:
         return request.reply_integer(0)
     request.changed(&key, c"t", b"xgroup-createconsumer")
     return request.reply_integer(1)
@@ -172,7 +172,7 @@ cdef int delconsumer(Request request) noexcept nogil:
     cdef int64_t forgotten
     if group == NULL:
         return 0
-    forgotten = remove_consumer(group, request.words[4], request.sizes[4])
+    forgotten = remove_consumer(group, request.argv[4], request.sizes[4])
     if forgotten < 0:
         return request.reply_integer(0)
     request.changed(&key, c"t", b"xgroup-delconsumer")
@@ -187,24 +187,24 @@ OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 container(b"XGROUP", group="stream", since="5.0.0", summary="Commands that change consumer groups.")
 
 compiled(
-    whole(create), b"XGROUP|CREATE", "Adds a consumer group to a stream.",
+    engine_handler(create), b"XGROUP|CREATE", "Adds a consumer group to a stream.",
     arity=-5, since="5.0.0", flags=WRITE | DENYOOM, keys=[key_at(2, RW | INSERT)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(
-    whole(setid), b"XGROUP|SETID", "Sets the last ID delivered to a consumer group.",
+    engine_handler(setid), b"XGROUP|SETID", "Sets the last ID delivered to a consumer group.",
     arity=-5, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | UPDATE)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(
-    whole(destroy), b"XGROUP|DESTROY", "Removes a consumer group; returns whether it existed.",
+    engine_handler(destroy), b"XGROUP|DESTROY", "Removes a consumer group; returns whether it existed.",
     arity=4, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | DELETE)], complexity="O(N), N: entries pending in the group",
     **OF_STREAMS,
 )
 compiled(
-    whole(createconsumer), b"XGROUP|CREATECONSUMER", "Creates a consumer in a group; returns whether it is new.",
+    engine_handler(createconsumer), b"XGROUP|CREATECONSUMER", "Creates a consumer in a group; returns whether it is new.",
     arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(2, RW | INSERT)], complexity="O(1)", **OF_STREAMS,
 )
 compiled(
-    whole(delconsumer), b"XGROUP|DELCONSUMER",
+    engine_handler(delconsumer), b"XGROUP|DELCONSUMER",
     "Removes a consumer from a group; returns how many entries were pending for it.",
     arity=5, since="5.0.0", flags=WRITE, keys=[key_at(2, RW | DELETE)], complexity="O(M log N), M: entries pending for the consumer",
     **OF_STREAMS,

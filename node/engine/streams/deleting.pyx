@@ -10,10 +10,10 @@ Source: the pages of these commands; the running redis-server 8.8 for the order 
 from libc.stdint cimport int64_t
 
 from node.engine.buffer cimport Buffer, append, close
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.numbers cimport parse_integer
-from node.engine.request cimport FOUND, REFUSED, Key, Request
-from node.engine.streams.common cimport drop_references, exact_id, find_stream, retell_ids
+from node.engine.request cimport FOUND, FAILED, Key, Request
+from node.engine.streams.common cimport drop_references, exact_id, find_stream, rewrite_ids
 from node.engine.streams.groups cimport Group, acknowledge, is_referred_to
 from node.engine.streams.ids cimport StreamId, parse_id
 from node.engine.streams.names cimport find_name
@@ -34,14 +34,14 @@ cdef enum:
 cdef int xdel(Request request) noexcept nogil:
     cdef Key key
     cdef StreamId id
-    cdef int word, removed = 0, found = find_stream(request, &key, 1)
+    cdef int arg, removed = 0, found = find_stream(request, &key, 1)
     if found != FOUND:
-        return 0 if found == REFUSED else request.reply_integer(0)
-    for word in range(2, request.count):
-        if not exact_id(request, word, &id):
+        return 0 if found == FAILED else request.reply_integer(0)
+    for arg in range(2, request.argc):
+        if not exact_id(request, arg, &id):
             return 0
-    for word in range(2, request.count):
-        parse_id(request.words[word], request.sizes[word], 0, &id)
+    for arg in range(2, request.argc):
+        parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         removed += remove_entry(stream_of(key.record), id)
     if removed:
         request.changed(&key, c"t", b"xdel")
@@ -57,26 +57,26 @@ cdef struct Deletion:  # the parsed request and its results
     Buffer acknowledged, removed, dropped  # IDs; `dropped`: to acknowledge in all groups, for DELREF
 
 
-cdef bint _read_deletion(Request request, int word, Deletion* asked) noexcept nogil:
-    """Parses the arguments from `word` on; False if the request is refused."""
+cdef bint _read_deletion(Request request, int arg, Deletion* asked) noexcept nogil:
+    """Parses the arguments from `arg` on; False if the request is refused."""
     cdef int64_t count
     asked.references, asked.first, asked.count = NOT_SAID, 0, 0
-    while word < request.count:
-        if request.is_word(word, b"ids") and word + 1 < request.count:
-            if not parse_integer(request.words[word + 1], request.sizes[word + 1], &count) or count <= 0:
-                request.refuse(b"ERR Number of IDs must be a positive integer")
+    while arg < request.argc:
+        if request.arg_is(arg, b"ids") and arg + 1 < request.argc:
+            if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &count) or count <= 0:
+                request.reply_error(b"ERR Number of IDs must be a positive integer")
                 return False
-            if count > request.count - word - 2:
-                request.refuse(b"ERR The `numids` parameter must match the number of arguments")
+            if count > request.argc - arg - 2:
+                request.reply_error(b"ERR The `numids` parameter must match the number of arguments")
                 return False
-            asked.first, asked.count = word + 2, <int> count
-            word += 1 + asked.count
-        elif not read_references(request, word, &asked.references):
-            request.refuse_syntax()
+            asked.first, asked.count = arg + 2, <int> count
+            arg += 1 + asked.count
+        elif not read_references(request, arg, &asked.references):
+            request.reply_syntax_error()
             return False
-        word += 1
+        arg += 1
     if not asked.first:
-        request.refuse_syntax()
+        request.reply_syntax_error()
     return asked.first > 0
 
 
@@ -92,11 +92,11 @@ cdef int _reply_nothing(Request request, const Deletion* asked) noexcept nogil:
 cdef bint _begin(Request request, Deletion* asked) noexcept nogil:
     """Validates the IDs and starts the reply; False if the request is refused."""
     cdef StreamId id
-    cdef int word
-    for word in range(asked.first, asked.first + asked.count):
-        if not exact_id(request, word, &id):
+    cdef int arg
+    for arg in range(asked.first, asked.first + asked.count):
+        if not exact_id(request, arg, &id):
             return False
-    asked.acknowledged = asked.removed = asked.dropped = Buffer(start=NULL, size=0, room=0)
+    asked.acknowledged = asked.removed = asked.dropped = Buffer(start=NULL, size=0, capacity=0)
     request.reply_length(c"*", asked.count)
     return True
 
@@ -117,11 +117,11 @@ cdef void _end(Request request, Key* key, const Group* group, Deletion* asked) n
     """Records and propagates the changes."""
     cdef bint has_changed = asked.acknowledged.size > 0
     if has_changed:
-        retell_ids(request, b"XACK", key, group, &asked.acknowledged)
+        rewrite_ids(request, b"XACK", key, group, &asked.acknowledged)
     if asked.dropped.size and drop_references(request, key, &asked.dropped):
         has_changed = True
     if asked.removed.size:
-        retell_ids(request, b"XDEL", key, NULL, &asked.removed)
+        rewrite_ids(request, b"XDEL", key, NULL, &asked.removed)
         request.changed(key, c"t", b"xdel")
     elif has_changed:
         request.changed(key, c"t", b"")
@@ -134,15 +134,15 @@ cdef int xdelex(Request request) noexcept nogil:
     cdef Key key
     cdef Deletion asked
     cdef StreamId id
-    cdef int word, found = find_stream(request, &key, 1)
-    if found == REFUSED or not _read_deletion(request, 2, &asked):
+    cdef int arg, found = find_stream(request, &key, 1)
+    if found == FAILED or not _read_deletion(request, 2, &asked):
         return 0
     if not found:
         return _reply_nothing(request, &asked)
     if not _begin(request, &asked):
         return 0
-    for word in range(asked.first, asked.first + asked.count):
-        parse_id(request.words[word], request.sizes[word], 0, &id)
+    for arg in range(asked.first, asked.first + asked.count):
+        parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         request.reply_integer(_delete(&key, id, &asked))
     _end(request, &key, NULL, &asked)
     return 0
@@ -153,17 +153,17 @@ cdef int xackdel(Request request) noexcept nogil:
     cdef Deletion asked
     cdef Group* group = NULL
     cdef StreamId id
-    cdef int word, state, found = find_stream(request, &key, 1)
-    if found == REFUSED or not _read_deletion(request, 3, &asked):
+    cdef int arg, state, found = find_stream(request, &key, 1)
+    if found == FAILED or not _read_deletion(request, 3, &asked):
         return 0
     if found:
-        group = <Group*> find_name(&stream_of(key.record).groups, request.words[2], request.sizes[2])
+        group = <Group*> find_name(&stream_of(key.record).groups, request.argv[2], request.sizes[2])
     if group == NULL:
         return _reply_nothing(request, &asked)
     if not _begin(request, &asked):
         return 0
-    for word in range(asked.first, asked.first + asked.count):
-        parse_id(request.words[word], request.sizes[word], 0, &id)
+    for arg in range(asked.first, asked.first + asked.count):
+        parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         state = NOT_THERE
         if acknowledge(group, id):
             append(&asked.acknowledged, &id, sizeof(StreamId))
@@ -180,17 +180,17 @@ cdef int xackdel(Request request) noexcept nogil:
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 
 compiled(
-    whole(xdel), b"XDEL", "Removes entries from a stream by their IDs; returns how many were removed.",
+    engine_handler(xdel), b"XDEL", "Removes entries from a stream by their IDs; returns how many were removed.",
     arity=-3, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )
 compiled(
-    whole(xdelex), b"XDELEX", "Removes entries from a stream, with a choice of how to handle references from consumer groups.",
+    engine_handler(xdelex), b"XDELEX", "Removes entries from a stream, with a choice of how to handle references from consumer groups.",
     arity=-5, since="8.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)],
     complexity="O(M G log N), M: IDs given, G: groups checked", **OF_STREAMS,
 )
 compiled(
-    whole(xackdel), b"XACKDEL", "Acknowledges entries in a group and removes them from the stream.",
+    engine_handler(xackdel), b"XACKDEL", "Acknowledges entries in a group and removes them from the stream.",
     arity=-6, since="8.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE | DELETE)],
     complexity="O(M G log N), M: IDs given, G: groups checked", **OF_STREAMS,
 )

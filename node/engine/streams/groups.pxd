@@ -35,7 +35,7 @@ cdef struct Aged:  # a delivery in a group that tracks ages
 
 
 cdef struct Age:
-    StreamId place  # sort key: time in the high half, turn in the low; only the turn if released
+    StreamId position  # sort key: time in the high half, turn in the low; only the turn if released
     StreamId id  # of the entry
 
 

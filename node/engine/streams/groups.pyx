@@ -37,7 +37,7 @@ cdef Group* add_group(Stream* stream, const char* text, size_t size, StreamId la
     if group != NULL:
         group.last_id, group.entries_read = last_id, entries_read
         group.consumers.items = NULL
-        group.consumers.count = group.consumers.room = 0
+        group.consumers.count = group.consumers.capacity = 0
         open_order(&group.pending, sizeof(Delivery))
         group.ages = NULL
     return group
@@ -81,17 +81,17 @@ cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexce
     cdef Consumer* consumer = <Consumer*> take_name(&group.consumers, text, size)
     cdef int64_t forgotten
     cdef StreamId id
-    cdef Place place
+    cdef Place position
     if consumer == NULL:
         return -1
     forgotten = consumer.pending.count
-    to_first(&place)
-    while place.chunk < consumer.pending.size:
-        id = id_of(entry_at(&consumer.pending, &place))
+    to_first(&position)
+    while position.chunk < consumer.pending.size:
+        id = id_of(entry_at(&consumer.pending, &position))
         if group.ages != NULL:
             drop_age(group, <const Delivery*> look_up(&group.pending, id))
         take_from(&group.pending, id)
-        move_on(&consumer.pending, &place)
+        move_on(&consumer.pending, &position)
     _free_consumer(consumer)
     return forgotten
 
@@ -165,13 +165,13 @@ cdef StreamId next_pending(const Names* groups, StreamId low) noexcept nogil:
     """The first ID from `low` on that is pending in any group, LAST_ID when there is none."""
     cdef StreamId found = LAST_ID
     cdef const Group* group
-    cdef Place place
+    cdef Place position
     cdef uint32_t at
     for at in range(groups.count):
         group = <const Group*> groups.items[at]
-        seek(&group.pending, low, &place)
-        if place.chunk < group.pending.size:
-            found = min(found, id_of(entry_at(&group.pending, &place)))
+        seek(&group.pending, low, &position)
+        if position.chunk < group.pending.size:
+            found = min(found, id_of(entry_at(&group.pending, &position)))
     return found
 
 
@@ -239,7 +239,7 @@ cdef void _copy_group(const Group* group, Group* other) noexcept nogil:
     cdef const Consumer* consumer
     cdef Consumer* copied
     cdef Delivery* delivery
-    cdef Place place
+    cdef Place position
     cdef uint32_t at
     copy_order(&group.pending, &other.pending)
     copy_ages(group, other)
@@ -248,14 +248,14 @@ cdef void _copy_group(const Group* group, Group* other) noexcept nogil:
         copied = add_consumer(other, consumer.name.text, consumer.name.size, consumer.seen_ms)
         copied.active_ms = consumer.active_ms
         copy_order(&consumer.pending, &copied.pending)
-    to_first(&place)
-    while place.chunk < other.pending.size:
-        delivery = <Delivery*> entry_at(&other.pending, &place)
+    to_first(&position)
+    while position.chunk < other.pending.size:
+        delivery = <Delivery*> entry_at(&other.pending, &position)
         if delivery.consumer != NULL:
             delivery.consumer = <Consumer*> find_name(
                 &other.consumers, delivery.consumer.name.text, delivery.consumer.name.size
             )
-        move_on(&other.pending, &place)
+        move_on(&other.pending, &position)
 
 
 cdef void copy_groups(const Names* groups, Names* others) noexcept nogil:
@@ -264,7 +264,7 @@ cdef void copy_groups(const Names* groups, Names* others) noexcept nogil:
     cdef Stream holder
     cdef uint32_t at
     holder.groups.items = NULL
-    holder.groups.count = holder.groups.room = 0
+    holder.groups.count = holder.groups.capacity = 0
     for at in range(groups.count):
         group = <const Group*> groups.items[at]
         _copy_group(group, add_group(&holder, group.name.text, group.name.size, group.last_id, group.entries_read))
@@ -289,13 +289,13 @@ cdef bint close_some_groups(Names* groups) noexcept nogil:
 
 cdef size_t groups_bytes(const Names* groups) noexcept nogil:
     """The memory used by the groups."""
-    cdef size_t total = groups.room * sizeof(Name*)
+    cdef size_t total = groups.capacity * sizeof(Name*)
     cdef const Group* group
     cdef const Consumer* consumer
     cdef uint32_t at, nth
     for at in range(groups.count):
         group = <const Group*> groups.items[at]
-        total += sizeof(Group) + group.name.size + group.consumers.room * sizeof(Name*) + order_bytes(&group.pending)
+        total += sizeof(Group) + group.name.size + group.consumers.capacity * sizeof(Name*) + order_bytes(&group.pending)
         total += ages_bytes(group)
         for nth in range(group.consumers.count):
             consumer = <const Consumer*> group.consumers.items[nth]

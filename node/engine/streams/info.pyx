@@ -7,7 +7,7 @@ Source: the pages of its subcommands; t_stream.c of Redis 7.4.
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.keyspace.database cimport Limits
 from node.engine.request cimport FOUND, Key, Request
 from node.engine.streams.common cimport read_stream, reply_entries, reply_entry, reply_id, reply_owner
@@ -34,7 +34,7 @@ cdef Stream* _read_stream(Request request, Key* key) noexcept nogil:
     """Looks up the stream; refuses the request and returns NULL if it is missing."""
     if read_stream(request, key, 2) == FOUND:
         return stream_of(key.record)
-    request.refuse(b"ERR no such key")
+    request.reply_error(b"ERR no such key")
     return NULL
 
 
@@ -84,12 +84,12 @@ cdef int64_t _radix_nodes(Stream* stream) noexcept nogil:
     """`_count_radix`, cached. Stream nodes are only added at the end, so count and end IDs identify them."""
     cdef const Order* nodes = &stream.nodes
     cdef Radix* radix = &stream.radix
-    cdef Place place
+    cdef Place position
     cdef StreamId first, last
     if not nodes.count:
         return 1
-    to_first(&place)
-    first, last = id_of(entry_at(nodes, &place)), id_of(last_entry(nodes))
+    to_first(&position)
+    first, last = id_of(entry_at(nodes, &position)), id_of(last_entry(nodes))
     if radix.keys != nodes.count or radix.first != first or radix.last != last:
         radix.nodes, radix.keys, radix.first, radix.last = _count_radix(nodes), nodes.count, first, last
     return radix.nodes
@@ -105,14 +105,14 @@ cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
     cdef int depth = 0, fork, before = -1
     cdef int64_t count = nodes.count
     cdef StreamId last, id
-    cdef Place place
+    cdef Place position
     above[0] = -1
-    to_first(&place)
-    last = id_of(entry_at(nodes, &place))
-    while place.chunk < nodes.size:
-        move_on(nodes, &place)
-        if place.chunk < nodes.size:
-            id = id_of(entry_at(nodes, &place))
+    to_first(&position)
+    last = id_of(entry_at(nodes, &position))
+    while position.chunk < nodes.size:
+        move_on(nodes, &position)
+        if position.chunk < nodes.size:
+            id = id_of(entry_at(nodes, &position))
             fork = _common_bytes(last, id)
             last = id
         else:
@@ -146,17 +146,17 @@ cdef int stream_(Request request) noexcept nogil:
     cdef int64_t most = FULL_COUNT
     if stream == NULL:
         return 0
-    if request.count > 3:
-        if not request.is_word(3, b"full") or not (
-            request.count == 4 or (request.count == 6 and request.is_word(4, b"count"))
+    if request.argc > 3:
+        if not request.arg_is(3, b"full") or not (
+            request.argc == 4 or (request.argc == 6 and request.arg_is(4, b"count"))
         ):
-            return request.refuse_word(
+            return request.reply_error_with_arg(
                 b"ERR unknown subcommand or wrong number of arguments for '", 1, b"'. Try XINFO HELP."
             )
-        if request.count == 6 and not request.integer(5, &most):
+        if request.argc == 6 and not request.integer(5, &most):
             return 0
         most = INT64_MAX if not most else most if most > 0 else FULL_COUNT
-    _begin_map(request, 15 if request.count > 3 else 16)
+    _begin_map(request, 15 if request.argc > 3 else 16)
     _number(request, b"length", stream.length)
     _number(request, b"radix-tree-keys", stream.nodes.count)
     _number(request, b"radix-tree-nodes", _radix_nodes(stream))
@@ -165,7 +165,7 @@ cdef int stream_(Request request) noexcept nogil:
     _number(request, b"entries-added", stream.entries_added)
     _id(request, b"recorded-first-entry-id", stream.first_id)
     _reply_producers(request, stream.producers)
-    if request.count > 3:
+    if request.argc > 3:
         _reply_full(request, stream, most)
     else:
         _reply_ends(request, stream)
@@ -242,21 +242,21 @@ cdef void _reply_pending(Request request, const Group* group, const Consumer* co
     """Replies with the first `most` pending entries of a consumer, or of the group if `consumer` is NULL."""
     cdef const Order* pending = &group.pending if consumer == NULL else &consumer.pending
     cdef const Delivery* delivery
-    cdef Place place
+    cdef Place position
     cdef int64_t _
     _name(request, b"pending")
-    to_first(&place)
+    to_first(&position)
     most = min(most, <int64_t> pending.count)
     request.reply_length(c"*", most)
     for _ in range(most):
-        delivery = <const Delivery*> look_up(&group.pending, id_of(entry_at(pending, &place)))
+        delivery = <const Delivery*> look_up(&group.pending, id_of(entry_at(pending, &position)))
         request.reply_length(c"*", 4 if consumer == NULL else 3)
         reply_id(request, delivery.id)
         if consumer == NULL:
             reply_owner(request, delivery)
         request.reply_integer(delivery.time_ms)
         request.reply_integer(delivery.count)
-        move_on(pending, &place)
+        move_on(pending, &position)
 
 
 # XINFO GROUPS and CONSUMERS
@@ -289,10 +289,10 @@ cdef int consumers(Request request) noexcept nogil:
     cdef uint32_t at
     if stream == NULL:
         return 0
-    group = <const Group*> find_name(&stream.groups, request.words[3], request.sizes[3])
+    group = <const Group*> find_name(&stream.groups, request.argv[3], request.sizes[3])
     if group == NULL:
-        request.refuse_word(b"NOGROUP No such consumer group '", 3, b"' for key name '")
-        return request.refuse_on(2, b"'")
+        request.reply_error_with_arg(b"NOGROUP No such consumer group '", 3, b"' for key name '")
+        return request.append_error(2, b"'")
     request.reply_length(c"*", group.consumers.count)
     for at in range(group.consumers.count):
         consumer = <const Consumer*> group.consumers.items[at]
@@ -315,15 +315,15 @@ OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0", "ke
 container(b"XINFO", group="stream", since="5.0.0", summary="Commands that inspect streams.")
 
 compiled(
-    whole(stream_), b"XINFO|STREAM", "Describes a stream; FULL adds its entries, groups and consumers.",
+    engine_handler(stream_), b"XINFO|STREAM", "Describes a stream; FULL adds its entries, groups and consumers.",
     arity=-3, flags=READONLY, complexity="O(1)", **OF_STREAMS,
 )
 compiled(
-    whole(groups), b"XINFO|GROUPS", "Returns the consumer groups of a stream.",
+    engine_handler(groups), b"XINFO|GROUPS", "Returns the consumer groups of a stream.",
     arity=3, flags=READONLY, complexity="O(1)", **OF_STREAMS,
 )
 compiled(
-    whole(consumers), b"XINFO|CONSUMERS", "Returns the consumers of a group.",
+    engine_handler(consumers), b"XINFO|CONSUMERS", "Returns the consumers of a group.",
     arity=4, flags=READONLY, complexity="O(1)", tips=["nondeterministic_output"], **OF_STREAMS,
 )
 

@@ -25,7 +25,7 @@ from libc.string cimport memcpy, memset
 from node.engine.files.listpacks cimport HEADER_BYTES, Text, is_listpack, next_entry
 from node.engine.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport (
-    Input, big_endian, has, read_length, read_string, refuse, skip_bytes, skip_lengths, skip_strings,
+    Input, big_endian, has, read_length, read_string, reply_error, skip_bytes, skip_lengths, skip_strings,
 )
 from node.engine.keyspace.database cimport Limits
 from node.engine.memory cimport allocate, free
@@ -72,7 +72,7 @@ cdef bint _read_count(Input* data, int64_t* count) noexcept nogil:
     if not read_length(data, &length):
         return False
     count[0] = <int64_t> length
-    return True if count[0] >= 0 else refuse(data, b"a count out of range")
+    return True if count[0] >= 0 else reply_error(data, b"a count out of range")
 
 
 cdef bint _read_id(Input* data, StreamId* id) noexcept nogil:
@@ -98,7 +98,7 @@ cdef bint _take_time(Input* data, int64_t* time_ms) noexcept nogil:
         return False
     memcpy(time_ms, data.at, 8)
     data.at += 8
-    return True if time_ms[0] >= NEVER_MS else refuse(data, b"a timestamp out of range")
+    return True if time_ms[0] >= NEVER_MS else reply_error(data, b"a timestamp out of range")
 
 
 # Nodes
@@ -381,21 +381,21 @@ cdef bint _read_node(Reader* reader) noexcept nogil:
     if not read_string(&reader.input, &reader.unpacked, &text):
         return False
     if text.size != ID_BYTES:
-        return refuse(&reader.input, b"a stream node with an invalid ID")
+        return reply_error(&reader.input, b"a stream node with an invalid ID")
     node.base = make_id(
         big_endian(<const unsigned char*> text.start, 8), big_endian(<const unsigned char*> text.start + 8, 8)
     )
     if stream.nodes.count and node.base <= stream.last_id:
-        return refuse(&reader.input, b"a stream node out of order")
+        return reply_error(&reader.input, b"a stream node out of order")
     if not read_string(&reader.input, &reader.unpacked, &text):
         return False
     if not HEADER_BYTES < text.size <= 0xFFFFFFFFu:
-        return refuse(&reader.input, b"a corrupt stream node")
-    node.pack, node.size, node.room = <char*> allocate(text.size), <uint32_t> text.size, <uint32_t> text.size
+        return reply_error(&reader.input, b"a corrupt stream node")
+    node.pack, node.size, node.capacity = <char*> allocate(text.size), <uint32_t> text.size, <uint32_t> text.size
     memcpy(node.pack, text.start, text.size)
     if not _look_through(&node, &last):
         free(node.pack)
-        return refuse(&reader.input, b"a corrupt stream node")
+        return reply_error(&reader.input, b"a corrupt stream node")
     if not node.live:
         free(node.pack)
         return True
@@ -413,7 +413,7 @@ cdef bint _read_counts(Reader* reader) noexcept nogil:
     if not read_length(&reader.input, &length):
         return False
     if length and not stream.nodes.count:
-        return refuse(&reader.input, b"a stream with a non-zero length but no entries")
+        return reply_error(&reader.input, b"a stream with a non-zero length but no entries")
     if not _read_id(&reader.input, &id):
         return False
     stream.last_id = max(id, last_entry_id(stream))
@@ -439,10 +439,10 @@ cdef bint _read_group(Reader* reader) noexcept nogil:
     elif not read_length(&reader.input, &entries_read):
         return False
     if <int64_t> entries_read < NOT_KNOWN:
-        return refuse(&reader.input, b"a count out of range")
+        return reply_error(&reader.input, b"a count out of range")
     reader.group = add_group(reader.stream, text.start, text.size, last_id, <int64_t> entries_read)
     if reader.group == NULL:
-        return refuse(&reader.input, b"a duplicate consumer group")
+        return reply_error(&reader.input, b"a duplicate consumer group")
     reader.phase, reader.groups = DELIVERIES, reader.left
     return read_length(&reader.input, &reader.left)
 
@@ -454,7 +454,7 @@ cdef bint _read_delivery(Reader* reader) noexcept nogil:
     if not _take_id(&reader.input, &id) or not _take_time(&reader.input, &time_ms) or not _read_count(&reader.input, &count):
         return False
     if look_up(&reader.group.pending, id) != NULL:
-        return refuse(&reader.input, b"a duplicate pending entry")
+        return reply_error(&reader.input, b"a duplicate pending entry")
     delivery = <Delivery*> add_to(&reader.group.pending, id)
     delivery.consumer, delivery.time_ms, delivery.count = NULL, time_ms, count
     return True
@@ -470,7 +470,7 @@ cdef bint _read_consumer(Reader* reader) noexcept nogil:
         return False
     reader.consumer = add_consumer(reader.group, text.start, text.size, seen_ms)
     if reader.consumer == NULL:
-        return refuse(&reader.input, b"a duplicate consumer")
+        return reply_error(&reader.input, b"a duplicate consumer")
     reader.consumer.active_ms = active_ms
     reader.phase, reader.consumers = OWNED, reader.left
     return read_length(&reader.input, &reader.left)
@@ -484,7 +484,7 @@ cdef bint _read_owned(Reader* reader) noexcept nogil:
         return False
     delivery = <Delivery*> look_up(&reader.group.pending, id)
     if delivery == NULL or delivery.consumer != NULL:
-        return refuse(&reader.input, b"a consumer's pending entry that is duplicated or missing from its group")
+        return reply_error(&reader.input, b"a consumer's pending entry that is duplicated or missing from its group")
     delivery.consumer = reader.consumer
     add_to(&reader.consumer.pending, id)
     return True
@@ -498,7 +498,7 @@ cdef bint _read_given_back(Reader* reader) noexcept nogil:
         return False
     delivery = <Delivery*> look_up(&reader.group.pending, id)
     if delivery == NULL or delivery.consumer != NULL or delivery.time_ms == LISTED:
-        return refuse(&reader.input, b"a released (XNACK) entry that is not pending, has a consumer or is duplicated")
+        return reply_error(&reader.input, b"a released (XNACK) entry that is not pending, has a consumer or is duplicated")
     delivery.time_ms = LISTED
     append(&reader.given_back, &id, sizeof(StreamId))
     return True
@@ -512,18 +512,18 @@ cdef void _end_group(Reader* reader) noexcept nogil:
     cdef size_t nth
     cdef const Delivery* delivery
     cdef StreamId id
-    cdef Place place
+    cdef Place position
     for at in range(reader.group.consumers.count):
         known += (<const Consumer*> reader.group.consumers.items[at]).pending.count
-    to_first(&place)
+    to_first(&position)
     while known < pending.count:
-        delivery = <const Delivery*> entry_at(pending, &place)
+        delivery = <const Delivery*> entry_at(pending, &position)
         if delivery.consumer == NULL and delivery.time_ms != LISTED:
             id = delivery.id
             take_from(pending, id)
-            seek(pending, id, &place)
+            seek(pending, id, &position)
         else:
-            move_on(pending, &place)
+            move_on(pending, &position)
     if reader.given_back.size:
         keep_ages(reader.group)
     for nth in range(reader.given_back.size // sizeof(StreamId)):
@@ -544,7 +544,7 @@ cdef bint _read_settings(Reader* reader) noexcept nogil:
     ):
         return False
     if not 1 <= duration_s <= DURATION_S_MAX or not 1 <= most <= SENT_MAX:
-        return refuse(&reader.input, b"invalid settings for idempotent producers")
+        return reply_error(&reader.input, b"invalid settings for idempotent producers")
     if duration_s != DURATION_S_USUAL or most != SENT_USUAL or reader.left:
         reader.stream.producers = new_producers(duration_s, most)
     return True

@@ -10,7 +10,7 @@ cdef struct Name:  # the first field of every item
 
 cdef struct Names:  # sorted by name; a zeroed struct is empty
     Name** items
-    uint32_t count, room
+    uint32_t count, capacity
 
 
 cdef void* find_name(const Names* names, const char* text, size_t size) noexcept nogil

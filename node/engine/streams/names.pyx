@@ -7,7 +7,7 @@ from libc.string cimport memcmp, memcpy, memmove
 from node.engine.memory cimport allocate, resized
 
 
-cdef uint32_t _place_of(const Names* names, const char* text, size_t size, bint* is_there) noexcept nogil:
+cdef uint32_t _position_of(const Names* names, const char* text, size_t size, bint* is_there) noexcept nogil:
     """The index of a name, or the index at which it would be inserted."""
     cdef uint32_t low = 0, high = names.count, middle
     cdef const Name* name
@@ -30,25 +30,25 @@ cdef uint32_t _place_of(const Names* names, const char* text, size_t size, bint*
 cdef void* find_name(const Names* names, const char* text, size_t size) noexcept nogil:
     """The item with this name; NULL if there is none."""
     cdef bint is_there
-    cdef uint32_t place = _place_of(names, text, size, &is_there)
-    return names.items[place] if is_there else NULL
+    cdef uint32_t position = _position_of(names, text, size, &is_there)
+    return names.items[position] if is_there else NULL
 
 
 cdef Name* add_name(Names* names, const char* text, size_t size, size_t bytes) noexcept nogil:
     """Allocates and inserts an item of `bytes` bytes, followed by its name; NULL if the name exists."""
     cdef bint is_there
-    cdef uint32_t place = _place_of(names, text, size, &is_there)
+    cdef uint32_t position = _position_of(names, text, size, &is_there)
     cdef Name* made
     if is_there:
         return NULL
     made = <Name*> allocate(bytes + size)
     made.text, made.size = <char*> made + bytes, size
     memcpy(<char*> made + bytes, text, size)
-    if names.count == names.room:
-        names.room += (names.room >> 1) + 1
-        names.items = <Name**> resized(names.items, names.room * sizeof(Name*))
-    memmove(names.items + place + 1, names.items + place, (names.count - place) * sizeof(Name*))
-    names.items[place] = made
+    if names.count == names.capacity:
+        names.capacity += (names.capacity >> 1) + 1
+        names.items = <Name**> resized(names.items, names.capacity * sizeof(Name*))
+    memmove(names.items + position + 1, names.items + position, (names.count - position) * sizeof(Name*))
+    names.items[position] = made
     names.count += 1
     return made
 
@@ -56,11 +56,11 @@ cdef Name* add_name(Names* names, const char* text, size_t size, size_t bytes) n
 cdef void* take_name(Names* names, const char* text, size_t size) noexcept nogil:
     """Removes and returns the item with this name, for the caller to free; NULL if there is none."""
     cdef bint is_there
-    cdef uint32_t place = _place_of(names, text, size, &is_there)
+    cdef uint32_t position = _position_of(names, text, size, &is_there)
     cdef Name* taken
     if not is_there:
         return NULL
-    taken = names.items[place]
+    taken = names.items[position]
     names.count -= 1
-    memmove(names.items + place, names.items + place + 1, (names.count - place) * sizeof(Name*))
+    memmove(names.items + position, names.items + position + 1, (names.count - position) * sizeof(Name*))
     return taken

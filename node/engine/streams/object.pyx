@@ -54,12 +54,12 @@ cdef list _items(const Cursor* cursor, const Entry* entry):
 
 
 cdef list _ids(const Order* pending):
-    cdef Place place
+    cdef Place position
     cdef list ids = []
-    to_first(&place)
-    while place.chunk < pending.size:
-        ids.append(id_of(entry_at(pending, &place)))
-        move_on(pending, &place)
+    to_first(&position)
+    while position.chunk < pending.size:
+        ids.append(id_of(entry_at(pending, &position)))
+        move_on(pending, &position)
     return ids
 
 
@@ -73,12 +73,12 @@ cdef inline object _known(int64_t count, int64_t unknown):
 
 cdef list _given_back(const GroupValue* group):
     """The IDs of released entries, in the order of their release."""
-    cdef Place place
+    cdef Place position
     cdef list ids = []
-    to_first(&place)
+    to_first(&position)
     while group.ages != NULL and len(ids) < group.ages.given_back:
-        ids.append((<const Age*> entry_at(&group.ages.order, &place)).id)
-        move_on(&group.ages.order, &place)
+        ids.append((<const Age*> entry_at(&group.ages.order, &position)).id)
+        move_on(&group.ages.order, &position)
     return ids
 
 
@@ -87,16 +87,16 @@ cdef object _group(const Value* stream, const GroupValue* group):
     cdef const DeliveryValue* delivery
     cdef uint32_t at
     cdef dict consumers = {}, pending = {}
-    cdef Place place
+    cdef Place position
     for at in range(group.consumers.count):
         consumer = <const ConsumerValue*> group.consumers.items[at]
         consumers[_text(&consumer.name)] = Consumer(consumer.seen_ms, consumer.active_ms, _ids(&consumer.pending))
-    to_first(&place)
-    while place.chunk < group.pending.size:
-        delivery = <const DeliveryValue*> entry_at(&group.pending, &place)
+    to_first(&position)
+    while position.chunk < group.pending.size:
+        delivery = <const DeliveryValue*> entry_at(&group.pending, &position)
         owner = None if delivery.consumer == NULL else _text(&delivery.consumer.name)
         pending[delivery.id] = Delivery(owner, delivery.time_ms, delivery.count)
-        move_on(&group.pending, &place)
+        move_on(&group.pending, &position)
     counts = _known(group.entries_read, NOT_KNOWN), _known(lag_of(stream, group), INT64_MIN)
     return Group(group.last_id, *counts, consumers, pending, _given_back(group))
 
@@ -182,12 +182,12 @@ cdef class Stream(Held):
         assert max(ids, default=0) == last_entry_id(stream) <= stream.last_id
         assert all(id in self for id in ids)
         cursor.stream = stream
-        to_first(&cursor.place)
-        while cursor.place.chunk < stream.nodes.size:
-            node = <const Node*> entry_at(&stream.nodes, &cursor.place)
+        to_first(&cursor.position)
+        while cursor.position.chunk < stream.nodes.size:
+            node = <const Node*> entry_at(&stream.nodes, &cursor.position)
             assert node.live and removed_in(node) >= 0
             live += node.live
-            move_on(&stream.nodes, &cursor.place)
+            move_on(&stream.nodes, &cursor.position)
         assert live == stream.length
         for group in self.groups.values():
             assert list(group.pending) == sorted(group.pending)

@@ -8,12 +8,12 @@ from node.engine.streams.ids cimport StreamId
 cdef struct Chunk:
     StreamId low  # at most the chunk's first ID, and above all IDs in earlier chunks
     char* memory
-    uint16_t first, count, room  # `first`: unused slots before the entries; `room`: capacity
+    uint16_t first, count, capacity  # `first`: unused slots before the entries; `capacity`: capacity
 
 
 cdef struct Order:
     Chunk* chunks
-    uint32_t size, room  # number and capacity of `chunks`
+    uint32_t size, capacity  # number and capacity of `chunks`
     uint64_t count  # of entries
     uint32_t width  # bytes per entry; an entry starts with its ID
 
@@ -24,37 +24,37 @@ cdef struct Place:  # the position of an entry, or the end
 
 cdef inline void open_order(Order* order, uint32_t width) noexcept nogil:
     order.chunks = NULL
-    order.size = order.room = 0
+    order.size = order.capacity = 0
     order.count, order.width = 0, width
 
 
-cdef inline void* entry_at(const Order* order, const Place* place) noexcept nogil:
-    """The entry at `place`; NULL at the end. The pointer is valid until the order changes."""
-    cdef const Chunk* chunk = &order.chunks[place.chunk]
-    return NULL if place.chunk >= order.size else chunk.memory + (chunk.first + place.at) * order.width
+cdef inline void* entry_at(const Order* order, const Place* position) noexcept nogil:
+    """The entry at `position`; NULL at the end. The pointer is valid until the order changes."""
+    cdef const Chunk* chunk = &order.chunks[position.chunk]
+    return NULL if position.chunk >= order.size else chunk.memory + (chunk.first + position.at) * order.width
 
 
-cdef inline void move_on(const Order* order, Place* place) noexcept nogil:
-    """Moves `place` to the next entry."""
-    place.at += 1
-    if place.at == order.chunks[place.chunk].count:
-        place.chunk += 1
-        place.at = 0
+cdef inline void move_on(const Order* order, Place* position) noexcept nogil:
+    """Moves `position` to the next entry."""
+    position.at += 1
+    if position.at == order.chunks[position.chunk].count:
+        position.chunk += 1
+        position.at = 0
 
 
-cdef inline bint move_back(const Order* order, Place* place) noexcept nogil:
-    """Moves `place` to the previous entry; False if there is none."""
-    if not place.at:
-        if not place.chunk:
+cdef inline bint move_back(const Order* order, Place* position) noexcept nogil:
+    """Moves `position` to the previous entry; False if there is none."""
+    if not position.at:
+        if not position.chunk:
             return False
-        place.chunk -= 1
-        place.at = order.chunks[place.chunk].count
-    place.at -= 1
+        position.chunk -= 1
+        position.at = order.chunks[position.chunk].count
+    position.at -= 1
     return True
 
 
-cdef inline void to_first(Place* place) noexcept nogil:
-    place.chunk = place.at = 0
+cdef inline void to_first(Place* position) noexcept nogil:
+    position.chunk = position.at = 0
 
 
 cdef inline void* last_entry(const Order* order) noexcept nogil:
@@ -70,7 +70,7 @@ cdef inline StreamId id_of(const void* entry) noexcept nogil:
     return (<const StreamId*> entry)[0]
 
 
-cdef void seek(const Order* order, StreamId id, Place* place) noexcept nogil
+cdef void seek(const Order* order, StreamId id, Place* position) noexcept nogil
 cdef void* look_up(const Order* order, StreamId id) noexcept nogil
 cdef void* add_to(Order* order, StreamId id) noexcept nogil
 cdef bint take_from(Order* order, StreamId id) noexcept nogil

@@ -37,7 +37,7 @@ cdef inline uint32_t _chunk_for(const Order* order, StreamId id) noexcept nogil:
     return low
 
 
-cdef inline uint32_t _place_in(const Order* order, const Chunk* chunk, StreamId id) noexcept nogil:
+cdef inline uint32_t _position_in(const Order* order, const Chunk* chunk, StreamId id) noexcept nogil:
     """How many entries of a chunk are below an ID."""
     cdef uint32_t low = 0, high = chunk.count, middle
     cdef const char* entries = _entries(order, chunk)
@@ -52,24 +52,24 @@ cdef inline uint32_t _place_in(const Order* order, const Chunk* chunk, StreamId 
     return low
 
 
-cdef void seek(const Order* order, StreamId id, Place* place) noexcept nogil:
-    """Sets `place` to the first entry whose ID is at least `id`, or to the end if there is none."""
-    place.chunk = place.at = 0
+cdef void seek(const Order* order, StreamId id, Place* position) noexcept nogil:
+    """Sets `position` to the first entry whose ID is at least `id`, or to the end if there is none."""
+    position.chunk = position.at = 0
     if not order.size:
         return
-    place.chunk = _chunk_for(order, id)
-    place.at = _place_in(order, &order.chunks[place.chunk], id)
-    if place.at == order.chunks[place.chunk].count:
-        place.chunk += 1
-        place.at = 0
+    position.chunk = _chunk_for(order, id)
+    position.at = _position_in(order, &order.chunks[position.chunk], id)
+    if position.at == order.chunks[position.chunk].count:
+        position.chunk += 1
+        position.at = 0
 
 
 cdef void* look_up(const Order* order, StreamId id) noexcept nogil:
     """The entry with this ID; NULL if there is none."""
-    cdef Place place
+    cdef Place position
     cdef void* entry
-    seek(order, id, &place)
-    entry = entry_at(order, &place)
+    seek(order, id, &position)
+    entry = entry_at(order, &position)
     return entry if entry != NULL and id_of(entry) == id else NULL
 
 
@@ -83,7 +83,7 @@ cdef void* add_to(Order* order, StreamId id) noexcept nogil:
     else:
         index = _chunk_for(order, id)
     chunk = &order.chunks[index]
-    at = _place_in(order, chunk, id)
+    at = _position_in(order, chunk, id)
     if chunk.count == CHUNK_ENTRIES:
         if at == CHUNK_ENTRIES:
             index += 1
@@ -112,7 +112,7 @@ cdef bint take_from(Order* order, StreamId id) noexcept nogil:
         return False
     index = _chunk_for(order, id)
     chunk = &order.chunks[index]
-    at = _place_in(order, chunk, id)
+    at = _position_in(order, chunk, id)
     entries = _entries(order, chunk)
     if at == chunk.count or id_of(entries + at * width) != id:
         return False
@@ -149,12 +149,12 @@ cdef void copy_order(const Order* order, Order* other) noexcept nogil:
     cdef uint32_t at
     cdef const Chunk* chunk
     other[0] = order[0]
-    other.room = order.size
+    other.capacity = order.size
     other.chunks = <Chunk*> allocate(order.size * sizeof(Chunk)) if order.size else NULL
     for at in range(order.size):
         chunk = &order.chunks[at]
         other.chunks[at] = chunk[0]
-        other.chunks[at].first, other.chunks[at].room = 0, chunk.count
+        other.chunks[at].first, other.chunks[at].capacity = 0, chunk.count
         other.chunks[at].memory = <char*> allocate(chunk.count * order.width)
         memcpy(other.chunks[at].memory, _entries(order, chunk), chunk.count * order.width)
 
@@ -177,8 +177,8 @@ cdef size_t order_bytes(const Order* order) noexcept nogil:
     cdef uint32_t at
     cdef size_t entries = 0
     for at in range(order.size):
-        entries += order.chunks[at].room
-    return entries * order.width + order.size * BLOCK_BYTES + order.room * sizeof(Chunk)
+        entries += order.chunks[at].capacity
+    return entries * order.width + order.size * BLOCK_BYTES + order.capacity * sizeof(Chunk)
 
 
 # Chunks
@@ -186,22 +186,22 @@ cdef size_t order_bytes(const Order* order) noexcept nogil:
 
 cdef void _open(const Order* order, Chunk* chunk, uint32_t at) noexcept nogil:
     """Opens a gap for an entry at index `at`. The chunk must not be full."""
-    cdef uint32_t width = order.width, room
+    cdef uint32_t width = order.width, capacity
     if chunk.first and 2 * at < chunk.count:
         chunk.first -= 1
         memmove(_entries(order, chunk), _entries(order, chunk) + width, at * width)
         chunk.count += 1
         return
-    if chunk.first + chunk.count == chunk.room:
-        if 2 * chunk.first >= chunk.room:  # at least the front half is unused
+    if chunk.first + chunk.count == chunk.capacity:
+        if 2 * chunk.first >= chunk.capacity:  # at least the front half is unused
             memcpy(chunk.memory, _entries(order, chunk), chunk.count * width)
         else:
-            room = min(chunk.count + (chunk.count >> 1) + FIRST_ENTRIES, <uint32_t> CHUNK_ENTRIES)
+            capacity = min(chunk.count + (chunk.count >> 1) + FIRST_ENTRIES, <uint32_t> CHUNK_ENTRIES)
             if chunk.first:
                 memmove(chunk.memory, _entries(order, chunk), chunk.count * width)
-            if room > chunk.room:
-                chunk.memory = <char*> resized(chunk.memory, room * width)
-                chunk.room = <uint16_t> room
+            if capacity > chunk.capacity:
+                chunk.memory = <char*> resized(chunk.memory, capacity * width)
+                chunk.capacity = <uint16_t> capacity
         chunk.first = 0
     memmove(
         _entries(order, chunk) + (at + 1) * width, _entries(order, chunk) + at * width, (chunk.count - at) * width
@@ -209,15 +209,15 @@ cdef void _open(const Order* order, Chunk* chunk, uint32_t at) noexcept nogil:
     chunk.count += 1
 
 
-cdef void _new_chunk(Order* order, uint32_t at, StreamId low, uint32_t room) noexcept nogil:
+cdef void _new_chunk(Order* order, uint32_t at, StreamId low, uint32_t capacity) noexcept nogil:
     """Inserts an empty chunk at index `at`."""
     cdef Chunk* chunk
-    if order.size == order.room:
-        order.room += (order.room >> 2) + 1
-        order.chunks = <Chunk*> resized(order.chunks, order.room * sizeof(Chunk))
+    if order.size == order.capacity:
+        order.capacity += (order.capacity >> 2) + 1
+        order.chunks = <Chunk*> resized(order.chunks, order.capacity * sizeof(Chunk))
     chunk = &order.chunks[at]
     memmove(chunk + 1, chunk, (order.size - at) * sizeof(Chunk))
-    chunk.low, chunk.memory, chunk.room = low, <char*> allocate(room * order.width), <uint16_t> room
+    chunk.low, chunk.memory, chunk.capacity = low, <char*> allocate(capacity * order.width), <uint16_t> capacity
     chunk.first = chunk.count = 0
     order.size += 1
 
@@ -248,7 +248,7 @@ cdef void _join(Order* order, uint32_t at) noexcept nogil:
     memcpy(memory + chunk.count * width, _entries(order, chunk + 1), chunk[1].count * width)
     free(chunk.memory)
     chunk.memory, chunk.first = memory, 0
-    chunk.room = chunk.count = <uint16_t> total
+    chunk.capacity = chunk.count = <uint16_t> total
     _drop(order, at + 1)
 
 

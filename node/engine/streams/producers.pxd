@@ -44,4 +44,4 @@ cdef Producers* copy_producers(const Producers* producers) noexcept nogil
 cdef void close_producers(Producers* producers) noexcept nogil
 cdef size_t producers_bytes(const Producers* producers) noexcept nogil
 
-cdef void make_fields_id(const char** words, const size_t* sizes, int count, char* id) noexcept nogil
+cdef void make_fields_id(const char** argv, const size_t* sizes, int count, char* id) noexcept nogil

@@ -53,7 +53,7 @@ cdef void add_sent(
     if producer == NULL:
         producer = <Producer*> add_name(&producers.names, name, size, sizeof(Producer))
         producer.sent.items, producer.first, producer.last = NULL, NULL, NULL
-        producer.sent.count = producer.sent.room = 0
+        producer.sent.count = producer.sent.capacity = 0
     else:
         _forget_same(producer, text, text_bytes)
     while producer.sent.count >= producers.most:
@@ -130,7 +130,7 @@ cdef void forget_all(Producers* producers) noexcept nogil:
         _free_producer(<Producer*> producers.names.items[at])
     free(producers.names.items)
     producers.names.items = NULL
-    producers.names.count = producers.names.room = 0
+    producers.names.count = producers.names.capacity = 0
 
 
 # Counting, copying, freeing, memory usage
@@ -184,10 +184,10 @@ cdef size_t producers_bytes(const Producers* producers) noexcept nogil:
     cdef uint32_t at, nth
     if producers == NULL:
         return 0
-    total = sizeof(Producers) + producers.names.room * sizeof(Name*)
+    total = sizeof(Producers) + producers.names.capacity * sizeof(Name*)
     for at in range(producers.names.count):
         producer = <const Producer*> producers.names.items[at]
-        total += sizeof(Producer) + producer.name.size + producer.sent.room * sizeof(Name*)
+        total += sizeof(Producer) + producer.name.size + producer.sent.capacity * sizeof(Name*)
         for nth in range(producer.sent.count):
             total += sizeof(Sent) + producer.sent.items[nth].size
     return total
@@ -209,7 +209,7 @@ cdef void _read_halves(const unsigned char* digest, uint64_t* halves) noexcept n
         halves[0] = halves[0] << 8 | digest[8 + byte]
 
 
-cdef void make_fields_id(const char** words, const size_t* sizes, int count, char* id) noexcept with gil:
+cdef void make_fields_id(const char** argv, const size_t* sizes, int count, char* id) noexcept with gil:
     """Derives an idempotent ID of FIELDS_ID_BYTES from an entry's fields and values (IDMPAUTO).
 
     The ID matches Redis's, so an entry resent after a failover between Redis and Shoal is still recognised.
@@ -222,18 +222,18 @@ cdef void make_fields_id(const char** words, const size_t* sizes, int count, cha
     cdef bytes pair
     cdef char* text
     cdef uint64_t length
-    cdef int word
+    cdef int arg
     if _xxh3 is None:  # imported lazily: rarely needed
         from xxhash import xxh3_128_digest
         _xxh3 = xxh3_128_digest
     total[0] = total[1] = mixed[0] = mixed[1] = 0
-    for word in range(0, count, 2):
-        length = sizes[word]
-        pair = PyBytes_FromStringAndSize(NULL, sizes[word] + sizeof(length) + sizes[word + 1])
+    for arg in range(0, count, 2):
+        length = sizes[arg]
+        pair = PyBytes_FromStringAndSize(NULL, sizes[arg] + sizeof(length) + sizes[arg + 1])
         text = PyBytes_AS_STRING(pair)
-        memcpy(text, words[word], sizes[word])
-        memcpy(text + sizes[word], &length, sizeof(length))
-        memcpy(text + sizes[word] + sizeof(length), words[word + 1], sizes[word + 1])
+        memcpy(text, argv[arg], sizes[arg])
+        memcpy(text + sizes[arg], &length, sizeof(length))
+        memcpy(text + sizes[arg] + sizeof(length), argv[arg + 1], sizes[arg + 1])
         _read_halves(<const unsigned char*> PyBytes_AS_STRING(_xxh3(pair)), halves)
         total[0] += halves[0]
         total[1] += halves[1]

@@ -17,13 +17,13 @@ Source: the pages of the two commands; https://redis.io/docs/data-types/streams/
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.engine.buffer cimport Buffer, append, close
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.numbers cimport parse_integer
-from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request
+from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.common cimport (
-    exact_id, find_stream, reply_entries, reply_entry, reply_id, retell_claim, retell_consumer, retell_id, retell_integer,
-    retell_position, retell_text,
+    exact_id, find_stream, reply_entries, reply_entry, reply_id, rewrite_claim, rewrite_consumer, rewrite_id, rewrite_integer,
+    rewrite_position, rewrite_text,
 )
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group, add_consumer, advance, deliver, hand_over
 from node.engine.streams.ids cimport LAST_ID, StreamId
@@ -50,71 +50,71 @@ cdef struct Reading:  # the parsed arguments
     int64_t claimed_ms  # CLAIM's minimum idle time; NOT_CLAIMED without CLAIM
 
 
-cdef bint _read_claim(Request request, int word, bint of_group, int64_t* claimed_ms) noexcept nogil:
+cdef bint _read_claim(Request request, int arg, bint of_group, int64_t* claimed_ms) noexcept nogil:
     if not of_group:
-        request.refuse(b"ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.")
-    elif not parse_integer(request.words[word], request.sizes[word], claimed_ms):
-        request.refuse(b"ERR min-idle-time is not an integer or out of range")
+        request.reply_error(b"ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.")
+    elif not parse_integer(request.argv[arg], request.sizes[arg], claimed_ms):
+        request.reply_error(b"ERR min-idle-time is not an integer or out of range")
     elif claimed_ms[0] < 0:
-        request.refuse(b"ERR min-idle-time must be a positive integer")
-    return not request.refusal.size
+        request.reply_error(b"ERR min-idle-time must be a positive integer")
+    return not request.error.size
 
 
-cdef bint _read_words(Request request, Reading* asked, bint of_group) noexcept nogil:
+cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept nogil:
     """Parses the arguments; False if the request is refused."""
-    cdef int word = 1, left
+    cdef int arg = 1, left
     asked.first = asked.group = 0
     asked.waits, asked.without_ack, asked.most, asked.claimed_ms = False, False, INT64_MAX, NOT_CLAIMED
-    while word < request.count and not asked.first:
-        left = request.count - word - 1
-        if left and request.is_word(word, b"block"):
-            word += 1
-            if not request.may_wait_ms(word):
+    while arg < request.argc and not asked.first:
+        left = request.argc - arg - 1
+        if left and request.arg_is(arg, b"block"):
+            arg += 1
+            if not request.may_wait_ms(arg):
                 return False
             asked.waits = True
-        elif left and request.is_word(word, b"count"):
-            word += 1
-            if not request.integer(word, &asked.most):
+        elif left and request.arg_is(arg, b"count"):
+            arg += 1
+            if not request.integer(arg, &asked.most):
                 return False
-        elif left and request.is_word(word, b"streams"):
-            asked.first, asked.streams = word + 1, left // 2
+        elif left and request.arg_is(arg, b"streams"):
+            asked.first, asked.streams = arg + 1, left // 2
             if left & 1:
-                request.refuse(
+                request.reply_error(
                     b"ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified."
                     if of_group else
                     b"ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be specified."
                 )
                 return False
-        elif left > 1 and request.is_word(word, b"group"):
+        elif left > 1 and request.arg_is(arg, b"group"):
             if not of_group:
-                request.refuse(b"ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
+                request.reply_error(b"ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
                 return False
-            asked.group = word + 1
-            word += 2
-        elif left and request.is_word(word, b"claim"):
-            word += 1
-            if not _read_claim(request, word, of_group, &asked.claimed_ms):
+            asked.group = arg + 1
+            arg += 2
+        elif left and request.arg_is(arg, b"claim"):
+            arg += 1
+            if not _read_claim(request, arg, of_group, &asked.claimed_ms):
                 return False
-        elif request.is_word(word, b"noack"):
+        elif request.arg_is(arg, b"noack"):
             if not of_group:
-                request.refuse(b"ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
+                request.reply_error(b"ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
                 return False
             asked.without_ack = True
         else:
-            request.refuse_syntax()
+            request.reply_syntax_error()
             return False
-        word += 1
+        arg += 1
     if not asked.first:
-        request.refuse_syntax()
+        request.reply_syntax_error()
     elif of_group and not asked.group:
-        request.refuse(b"ERR Missing GROUP option for XREADGROUP")
+        request.reply_error(b"ERR Missing GROUP option for XREADGROUP")
     if asked.most <= 0:
         asked.most = INT64_MAX
-    return not request.refusal.size
+    return not request.error.size
 
 
-cdef inline bint _is_symbol(Request request, int word, char symbol) noexcept nogil:
-    return request.sizes[word] == 1 and request.words[word][0] == symbol
+cdef inline bint _is_symbol(Request request, int arg, char symbol) noexcept nogil:
+    return request.sizes[arg] == 1 and request.argv[arg][0] == symbol
 
 
 cdef inline bint _has_behind(const Stream* stream, StreamId id) noexcept nogil:
@@ -125,9 +125,9 @@ cdef inline bint _has_behind(const Stream* stream, StreamId id) noexcept nogil:
 cdef void _count_read(Request request, const Reading* asked) noexcept nogil:
     """Counts one hit or miss for each key."""
     cdef Key key
-    cdef int word
-    for word in range(asked.first, asked.first + asked.streams):
-        request.read(&key, word)
+    cdef int arg
+    for arg in range(asked.first, asked.first + asked.streams):
+        request.read(&key, arg)
 
 
 cdef void _begin_streams(Request request, int64_t streams) noexcept nogil:
@@ -143,50 +143,50 @@ cdef void _begin_stream(Request request, const Key* key) noexcept nogil:
 cdef void _wait(Request request, const Reading* asked) noexcept nogil:
     """Blocks the client and builds the command to retry."""
     cdef Key key
-    cdef int word, ids = asked.first + asked.streams
+    cdef int arg, ids = asked.first + asked.streams
     cdef bint is_limited = asked.most != INT64_MAX, claims = asked.claimed_ms != NOT_CLAIMED
     request.wait_with(
         4 + 2 * asked.streams + (3 if asked.group else 0) + (2 if claims else 0) + (2 if is_limited else 0)
         + asked.without_ack
     )
     if asked.group:
-        retell_text(request, b"XREADGROUP")
-        retell_text(request, b"GROUP")
-        request.retell_word(request.words[asked.group], request.sizes[asked.group])
-        request.retell_word(request.words[asked.group + 1], request.sizes[asked.group + 1])
+        rewrite_text(request, b"XREADGROUP")
+        rewrite_text(request, b"GROUP")
+        request.rewrite_arg(request.argv[asked.group], request.sizes[asked.group])
+        request.rewrite_arg(request.argv[asked.group + 1], request.sizes[asked.group + 1])
     else:
-        retell_text(request, b"XREAD")
+        rewrite_text(request, b"XREAD")
     if claims:
-        retell_text(request, b"CLAIM")
-        retell_integer(request, asked.claimed_ms)
+        rewrite_text(request, b"CLAIM")
+        rewrite_integer(request, asked.claimed_ms)
     if is_limited:
-        retell_text(request, b"COUNT")
-        retell_integer(request, asked.most)
+        rewrite_text(request, b"COUNT")
+        rewrite_integer(request, asked.most)
     if asked.without_ack:
-        retell_text(request, b"NOACK")
-    retell_text(request, b"BLOCK")
-    retell_text(request, b"0")
-    retell_text(request, b"STREAMS")
-    for word in range(asked.first, ids):
-        request.retell_word(request.words[word], request.sizes[word])
-    for word in range(ids, request.count):
-        if _is_symbol(request, word, c"$"):
-            retell_id(request, stream_of(key.record).last_id if request.find(&key, word - asked.streams) else 0)
+        rewrite_text(request, b"NOACK")
+    rewrite_text(request, b"BLOCK")
+    rewrite_text(request, b"0")
+    rewrite_text(request, b"STREAMS")
+    for arg in range(asked.first, ids):
+        request.rewrite_arg(request.argv[arg], request.sizes[arg])
+    for arg in range(ids, request.argc):
+        if _is_symbol(request, arg, c"$"):
+            rewrite_id(request, stream_of(key.record).last_id if request.find(&key, arg - asked.streams) else 0)
         else:
-            request.retell_word(request.words[word], request.sizes[word])
+            request.rewrite_arg(request.argv[arg], request.sizes[arg])
 
 
 # XREAD
 
 
-cdef int _find_news(Request request, const Reading* asked, int word, Key* key, StreamId* position) noexcept nogil:
-    """FOUND if the stream in argument `word` has entries after the requested ID; else MISSING or REFUSED."""
+cdef int _find_news(Request request, const Reading* asked, int arg, Key* key, StreamId* position) noexcept nogil:
+    """FOUND if the stream in argument `arg` has entries after the requested ID; else MISSING or REFUSED."""
     cdef const Stream* stream = NULL
-    cdef int found = find_stream(request, key, word), at = word + asked.streams
-    if found == REFUSED:
+    cdef int found = find_stream(request, key, arg), at = arg + asked.streams
+    if found == FAILED:
         if not request.tries_again:
-            return REFUSED
-        request.refusal.size = 0  # the key changed type while the client was blocked
+            return FAILED
+        request.error.size = 0  # the key changed type while the client was blocked
     elif found:
         stream = stream_of(key.record)
     position[0] = 0
@@ -197,12 +197,12 @@ cdef int _find_news(Request request, const Reading* asked, int word, Key* key, S
         if stream != NULL:
             position[0] = last_entry_id(stream) - 1 if stream.length else stream.last_id
     elif _is_symbol(request, at, c">"):
-        request.refuse(
+        request.reply_error(
             b"ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
         )
-        return REFUSED
+        return FAILED
     elif not exact_id(request, at, position):
-        return REFUSED
+        return FAILED
     return FOUND if stream != NULL and _has_behind(stream, position[0]) else MISSING
 
 
@@ -211,12 +211,12 @@ cdef int xread(Request request) noexcept nogil:
     cdef Key key
     cdef Cursor cursor
     cdef StreamId position
-    cdef int word, found, streams = 0
-    if not _read_words(request, &asked, False):
+    cdef int arg, found, streams = 0
+    if not _read_args(request, &asked, False):
         return 0
-    for word in range(asked.first, asked.first + asked.streams):
-        found = _find_news(request, &asked, word, &key, &position)
-        if found == REFUSED:
+    for arg in range(asked.first, asked.first + asked.streams):
+        found = _find_news(request, &asked, arg, &key, &position)
+        if found == FAILED:
             return 0
         streams += found
     if not streams and asked.waits and (request.tries_again or not request.can_wait):
@@ -228,8 +228,8 @@ cdef int xread(Request request) noexcept nogil:
             _wait(request, &asked)
         return request.reply_null_array()
     _begin_streams(request, streams)
-    for word in range(asked.first, asked.first + asked.streams):
-        if _find_news(request, &asked, word, &key, &position) == FOUND:
+    for arg in range(asked.first, asked.first + asked.streams):
+        if _find_news(request, &asked, arg, &key, &position) == FOUND:
             _begin_stream(request, &key)
             open_cursor(&cursor, stream_of(key.record), position + 1)
             reply_entries(request, &cursor, LAST_ID, asked.most)
@@ -247,28 +247,28 @@ cdef struct Source:  # a stream to read from
     StreamId position
 
 
-cdef bint _find_source(Request request, const Reading* asked, int word, Source* source) noexcept nogil:
-    """Fills `source` for the key in argument `word`; False if the request is refused."""
-    cdef int found = find_stream(request, &source.key, word), at = word + asked.streams
+cdef bint _find_source(Request request, const Reading* asked, int arg, Source* source) noexcept nogil:
+    """Fills `source` for the key in argument `arg`; False if the request is refused."""
+    cdef int found = find_stream(request, &source.key, arg), at = arg + asked.streams
     source.group = NULL
-    if found == REFUSED:
+    if found == FAILED:
         return False
     if found:
         source.stream = stream_of(source.key.record)
         source.group = <Group*> find_name(
-            &source.stream.groups, request.words[asked.group], request.sizes[asked.group]
+            &source.stream.groups, request.argv[asked.group], request.sizes[asked.group]
         )
     if source.group == NULL:
-        request.refuse_word(b"NOGROUP No such key '", word, b"' or consumer group '")
-        request.refuse_on(asked.group, b"' in XREADGROUP with GROUP option")
+        request.reply_error_with_arg(b"NOGROUP No such key '", arg, b"' or consumer group '")
+        request.append_error(asked.group, b"' in XREADGROUP with GROUP option")
         return False
     if _is_symbol(request, at, c"$") or _is_symbol(request, at, c"+"):
-        request.refuse_word(
+        request.reply_error_with_arg(
             b"ERR The ", at,
             b" ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "
             b"specifying a proper ID, or use the > ID to get new messages. The "
         )
-        request.refuse_on(at, b" ID would just return an empty result set.")
+        request.append_error(at, b" ID would just return an empty result set.")
         return False
     source.position = LAST_ID
     if not _is_symbol(request, at, c">") and not exact_id(request, at, &source.position):
@@ -317,7 +317,7 @@ cdef bint _has_reply(Request request, const Reading* asked, const Source* source
         return True
     if not _claims(asked, source) or not source.group.pending.count:
         return False
-    ids.start, ids.size, ids.room = NULL, 0, 0
+    ids.start, ids.size, ids.capacity = NULL, 0, 0
     _find_old(source, request.now_ms - asked.claimed_ms, 1, &ids, &time_ms)
     if ids.size:
         close(&ids)
@@ -330,13 +330,13 @@ cdef bint _has_reply(Request request, const Reading* asked, const Source* source
 cdef int xreadgroup(Request request) noexcept nogil:
     cdef Reading asked
     cdef Source source
-    cdef int word, replies = 0, replied = 0
+    cdef int arg, replies = 0, replied = 0
     cdef int64_t due_ms = 0
     cdef size_t place
-    if not _read_words(request, &asked, True):
+    if not _read_args(request, &asked, True):
         return 0
-    for word in range(asked.first, asked.first + asked.streams):
-        if not _find_source(request, &asked, word, &source):
+    for arg in range(asked.first, asked.first + asked.streams):
+        if not _find_source(request, &asked, arg, &source):
             return 0
         replies += _has_reply(request, &asked, &source, &due_ms)
     if not replies and asked.waits and (request.tries_again or not request.can_wait):
@@ -348,9 +348,9 @@ cdef int xreadgroup(Request request) noexcept nogil:
     place = request.out_bytes
     if asked.streams == 1 and replies:
         _begin_streams(request, 1)
-    for word in range(asked.first, asked.first + asked.streams):
+    for arg in range(asked.first, asked.first + asked.streams):
         if asked.streams > 1:
-            _find_source(request, &asked, word, &source)
+            _find_source(request, &asked, arg, &source)
         replied += _read_source(request, &asked, &source)
     if not replied:
         if asked.waits:
@@ -364,11 +364,11 @@ cdef int xreadgroup(Request request) noexcept nogil:
 cdef bint _read_source(Request request, const Reading* asked, Source* source) noexcept nogil:
     """Reads from one stream for the consumer; returns whether it added anything to the reply."""
     cdef int name = asked.group + 1
-    cdef Consumer* consumer = <Consumer*> find_name(&source.group.consumers, request.words[name], request.sizes[name])
+    cdef Consumer* consumer = <Consumer*> find_name(&source.group.consumers, request.argv[name], request.sizes[name])
     cdef bint is_new = consumer == NULL, has_news
     cdef int64_t time_ms = 0
     cdef Buffer old
-    old.start, old.size, old.room = NULL, 0, 0
+    old.start, old.size, old.capacity = NULL, 0, 0
     if _claims(asked, source) and source.group.pending.count:
         _find_old(source, request.now_ms - asked.claimed_ms, asked.most, &old, &time_ms)
     has_news = (
@@ -376,10 +376,10 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
         and _has_behind(source.stream, source.group.last_id)
     )
     if is_new:
-        consumer = add_consumer(source.group, request.words[name], request.sizes[name], request.now_ms)
+        consumer = add_consumer(source.group, request.argv[name], request.sizes[name], request.now_ms)
         request.changed(&source.key, c"t", b"xgroup-createconsumer")
         if not old.size and (not has_news or asked.without_ack):
-            retell_consumer(request, &source.key, source.group, name)
+            rewrite_consumer(request, &source.key, source.group, name)
     consumer.seen_ms = request.now_ms
     if not source.of_history and not has_news and not old.size:
         return False
@@ -390,7 +390,7 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
     _deliver(request, source, consumer, asked, &old, has_news)
     close(&old)
     if has_news:
-        retell_position(request, &source.key, source.group)
+        rewrite_position(request, &source.key, source.group)
     request.changed(&source.key, c"t", b"")
     return True
 
@@ -415,7 +415,7 @@ cdef void _deliver(
         advance(source.stream, source.group, entry.id)
         if not asked.without_ack:
             delivery = deliver(source.group, entry.id, consumer, request.now_ms)
-            retell_claim(request, &source.key, source.group, delivery)
+            rewrite_claim(request, &source.key, source.group, delivery)
     request.put_head(place, c"*", replied)
     if old.size or not asked.without_ack:
         consumer.active_ms = request.now_ms
@@ -446,7 +446,7 @@ cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, co
         _reply_delivered(request, &cursor, &entry, True, max(request.now_ms - delivery.time_ms, 0), delivery.count)
         hand_over(source.group, delivery, consumer, request.now_ms)
         delivery.count += delivery.count < INT64_MAX
-        retell_claim(request, &source.key, source.group, delivery)
+        rewrite_claim(request, &source.key, source.group, delivery)
 
 
 cdef void _reply_history(Request request, Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
@@ -467,7 +467,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
             delivery = <Delivery*> look_up(&source.group.pending, id)
             hand_over(source.group, delivery, delivery.consumer, request.now_ms)
             delivery.count += delivery.count < INT64_MAX
-            retell_claim(request, &source.key, source.group, delivery)
+            rewrite_claim(request, &source.key, source.group, delivery)
             has_delivered = True
         else:
             request.reply(b"*2\r\n", 4)
@@ -487,12 +487,12 @@ OF_STREAMS = {"group": "stream", "categories": ["stream"], "since": "5.0.0"}
 STREAMS = Range(-1, 1, 2)
 
 compiled(
-    whole(xread), b"XREAD", "Returns the entries of streams after the given IDs; with BLOCK, waits if there are none.",
+    engine_handler(xread), b"XREAD", "Returns the entries of streams after the given IDs; with BLOCK, waits if there are none.",
     arity=-4, flags=READONLY | BLOCKING, keys=[KeySpec(RO | ACCESS, Keyword(b"STREAMS", 1), STREAMS)],
     complexity="O(K log N + M), K: streams, M: entries returned", **OF_STREAMS,
 )
 compiled(
-    whole(xreadgroup), b"XREADGROUP",
+    engine_handler(xreadgroup), b"XREADGROUP",
     "Returns entries not yet delivered to a group and marks them pending, or returns the consumer's pending entries.",
     arity=-7, flags=WRITE | BLOCKING, keys=[KeySpec(RO | ACCESS, Keyword(b"STREAMS", 4), STREAMS)], takes=b"group:",
     complexity="O(K log N + M), K: streams, M: entries returned", **OF_STREAMS,

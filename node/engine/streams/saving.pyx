@@ -80,7 +80,7 @@ cdef void _append_id(Buffer* out, StreamId id) noexcept nogil:
 cdef struct Walk:  # progress of writing a stream, which must not change meanwhile
     const Stream* stream
     int version, phase
-    Place place
+    Place position
     uint32_t groups, consumers, producers  # written so far
     const Sent* sent  # the current producer's next ID
 
@@ -89,7 +89,7 @@ cdef void _begin(Walk* walk, const Stream* stream, Saving* to) noexcept nogil:
     walk.stream, walk.version, walk.phase = stream, version_of(_code_of(stream, to.reader)), NODES
     walk.groups = walk.consumers = walk.producers = 0
     walk.sent = NULL
-    to_first(&walk.place)
+    to_first(&walk.position)
     write_length(&to.out, stream.nodes.count)
 
 
@@ -140,7 +140,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
 
 
 cdef void _write_node(Walk* walk, Saving* to) noexcept nogil:
-    cdef const Node* node = <const Node*> entry_at(&walk.stream.nodes, &walk.place)
+    cdef const Node* node = <const Node*> entry_at(&walk.stream.nodes, &walk.position)
     cdef char[ID_BYTES] base
     if node == NULL:
         _write_counts(walk, to)
@@ -148,7 +148,7 @@ cdef void _write_node(Walk* walk, Saving* to) noexcept nogil:
     _put_id(base, node.base)
     write_string(&to.out, base, ID_BYTES, to.compresses)
     write_string(&to.out, node.pack, node.size, to.compresses)
-    move_on(&walk.stream.nodes, &walk.place)
+    move_on(&walk.stream.nodes, &walk.position)
 
 
 cdef void _write_counts(Walk* walk, Saving* to) noexcept nogil:
@@ -172,13 +172,13 @@ cdef void _write_group(Walk* walk, Saving* to) noexcept nogil:
     _write_id(&to.out, group.last_id)
     write_length(&to.out, <uint64_t> group.entries_read)  # NOT_KNOWN becomes the maximum length
     write_length(&to.out, group.pending.count)
-    to_first(&walk.place)
+    to_first(&walk.position)
     walk.phase, walk.consumers = DELIVERIES, 0
 
 
 cdef void _write_delivery(Walk* walk, Saving* to) noexcept nogil:
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups]
-    cdef const Delivery* delivery = <const Delivery*> entry_at(&group.pending, &walk.place)
+    cdef const Delivery* delivery = <const Delivery*> entry_at(&group.pending, &walk.position)
     if delivery == NULL:
         write_length(&to.out, group.consumers.count + _needs_nameless(walk, group))
         walk.phase = CONSUMERS
@@ -186,7 +186,7 @@ cdef void _write_delivery(Walk* walk, Saving* to) noexcept nogil:
     _append_id(&to.out, delivery.id)
     write_time(&to.out, delivery.time_ms)
     write_length(&to.out, delivery.count)
-    move_on(&group.pending, &walk.place)
+    move_on(&group.pending, &walk.position)
 
 
 cdef inline uint64_t _nobodys(const Walk* walk, const Group* group) noexcept nogil:
@@ -206,7 +206,7 @@ cdef void _write_consumer(Walk* walk, Saving* to) noexcept nogil:
         write_string(&to.out, b"", 0, to.compresses)
         write_time(&to.out, 0)
         write_length(&to.out, _nobodys(walk, group))
-        to_first(&walk.place)
+        to_first(&walk.position)
         walk.phase = NAMELESS
         return
     if walk.consumers >= group.consumers.count:
@@ -214,7 +214,7 @@ cdef void _write_consumer(Walk* walk, Saving* to) noexcept nogil:
         walk.phase = GROUPS
         if walk.version >= 5:
             write_length(&to.out, 0 if group.ages == NULL else group.ages.given_back)
-            to_first(&walk.place)
+            to_first(&walk.position)
             walk.phase = GIVEN_BACK
         return
     consumer = <const Consumer*> group.consumers.items[walk.consumers]
@@ -222,7 +222,7 @@ cdef void _write_consumer(Walk* walk, Saving* to) noexcept nogil:
     write_time(&to.out, consumer.seen_ms)
     if walk.version >= 3:
         write_time(&to.out, consumer.active_ms)
-    to_first(&walk.place)
+    to_first(&walk.position)
     if consumer.name.size or not _nobodys(walk, group):
         write_length(&to.out, consumer.pending.count)
         walk.phase = OWNED
@@ -234,36 +234,36 @@ cdef void _write_consumer(Walk* walk, Saving* to) noexcept nogil:
 cdef void _write_owned(Walk* walk, Saving* to) noexcept nogil:
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups]
     cdef const Order* pending = &(<const Consumer*> group.consumers.items[walk.consumers]).pending
-    if walk.place.chunk == pending.size:
+    if walk.position.chunk == pending.size:
         walk.consumers += 1
         walk.phase = CONSUMERS
         return
-    _append_id(&to.out, id_of(entry_at(pending, &walk.place)))
-    move_on(pending, &walk.place)
+    _append_id(&to.out, id_of(entry_at(pending, &walk.position)))
+    move_on(pending, &walk.position)
 
 
 cdef void _write_nameless(Walk* walk, Saving* to) noexcept nogil:
     """Writes the ID of the group's next pending entry if it is released or its owner's name is empty."""
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups]
-    cdef const Delivery* delivery = <const Delivery*> entry_at(&group.pending, &walk.place)
+    cdef const Delivery* delivery = <const Delivery*> entry_at(&group.pending, &walk.position)
     if delivery == NULL:
         walk.consumers += 1
         walk.phase = CONSUMERS
         return
     if delivery.consumer == NULL or not delivery.consumer.name.size:
         _append_id(&to.out, delivery.id)
-    move_on(&group.pending, &walk.place)
+    move_on(&group.pending, &walk.position)
 
 
 cdef void _write_given_back(Walk* walk, Saving* to) noexcept nogil:
     """Writes the next released ID. Released entries come first in the age order."""
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups - 1]
-    cdef const Age* age = NULL if group.ages == NULL else <Age*> entry_at(&group.ages.order, &walk.place)
-    if age == NULL or ms_of(age.place):
+    cdef const Age* age = NULL if group.ages == NULL else <Age*> entry_at(&group.ages.order, &walk.position)
+    if age == NULL or ms_of(age.position):
         walk.phase = GROUPS
         return
     _append_id(&to.out, age.id)
-    move_on(&group.ages.order, &walk.place)
+    move_on(&group.ages.order, &walk.position)
 
 
 # Producers

@@ -14,7 +14,7 @@ Source: https://redis.io/commands/xtrim/; the running redis-server 8.8.
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.engine.buffer cimport Buffer, append, close
-from node.engine.streams.common cimport drop_references, exact_id, retell_id, retell_ids, retell_integer, retell_text
+from node.engine.streams.common cimport drop_references, exact_id, rewrite_id, rewrite_ids, rewrite_integer, rewrite_text
 from node.engine.streams.groups cimport delivered_to_all, next_pending
 from node.engine.streams.ids cimport LAST_ID
 from node.engine.streams.value cimport (
@@ -30,15 +30,15 @@ cdef enum:
 # Parsing options
 
 
-cdef bint read_references(Request request, int word, int* references) noexcept nogil:
+cdef bint read_references(Request request, int arg, int* references) noexcept nogil:
     """Parses KEEPREF, DELREF or ACKED; False for any other argument, or if one was given already."""
     if references[0]:
         return False
-    if request.is_word(word, b"keepref"):
+    if request.arg_is(arg, b"keepref"):
         references[0] = KEEPREF
-    elif request.is_word(word, b"delref"):
+    elif request.arg_is(arg, b"delref"):
         references[0] = DELREF
-    elif request.is_word(word, b"acked"):
+    elif request.arg_is(arg, b"acked"):
         references[0] = ACKED
     return references[0] != NOT_SAID
 
@@ -48,41 +48,41 @@ cdef void begin_trimming(Trimming* trimming) noexcept nogil:
     trimming.is_rough = trimming.has_limit = False
 
 
-cdef bint _read_strategy(Request request, int* word, Trimming* trimming) noexcept nogil:
+cdef bint _read_strategy(Request request, int* arg, Trimming* trimming) noexcept nogil:
     if trimming.strategy:
-        request.refuse(b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
+        request.reply_error(b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
         return False
-    trimming.strategy = MAXLEN if request.is_word(word[0], b"maxlen") else MINID
-    word[0] += 1
-    if word[0] + 1 < request.count and (request.is_word(word[0], b"~") or request.is_word(word[0], b"=")):
-        trimming.is_rough = request.words[word[0]][0] == c"~"
-        word[0] += 1
+    trimming.strategy = MAXLEN if request.arg_is(arg[0], b"maxlen") else MINID
+    arg[0] += 1
+    if arg[0] + 1 < request.argc and (request.arg_is(arg[0], b"~") or request.arg_is(arg[0], b"=")):
+        trimming.is_rough = request.argv[arg[0]][0] == c"~"
+        arg[0] += 1
     if trimming.strategy == MINID:
-        return exact_id(request, word[0], &trimming.below)
-    if not request.integer(word[0], &trimming.length):
+        return exact_id(request, arg[0], &trimming.below)
+    if not request.integer(arg[0], &trimming.length):
         return False
     if trimming.length < 0:
-        request.refuse(b"ERR The MAXLEN argument must be >= 0.")
+        request.reply_error(b"ERR The MAXLEN argument must be >= 0.")
         return False
     return True
 
 
-cdef bint read_trimming(Request request, int* word, Trimming* trimming) noexcept nogil:
-    """Parses a trimming option and moves `word` to its last argument; False if there is none or on error."""
-    if read_references(request, word[0], &trimming.references):
+cdef bint read_trimming(Request request, int* arg, Trimming* trimming) noexcept nogil:
+    """Parses a trimming option and moves `arg` to its last argument; False if there is none or on error."""
+    if read_references(request, arg[0], &trimming.references):
         return True
-    if word[0] + 1 == request.count:
+    if arg[0] + 1 == request.argc:
         return False
-    if request.is_word(word[0], b"maxlen") or request.is_word(word[0], b"minid"):
-        return _read_strategy(request, word, trimming)
-    if not request.is_word(word[0], b"limit"):
+    if request.arg_is(arg[0], b"maxlen") or request.arg_is(arg[0], b"minid"):
+        return _read_strategy(request, arg, trimming)
+    if not request.arg_is(arg[0], b"limit"):
         return False
-    word[0] += 1
+    arg[0] += 1
     trimming.has_limit = True
-    if not request.integer(word[0], &trimming.limit):
+    if not request.integer(arg[0], &trimming.limit):
         return False
     if trimming.limit < 0:
-        request.refuse(b"ERR The LIMIT argument must be >= 0.")
+        request.reply_error(b"ERR The LIMIT argument must be >= 0.")
         return False
     return True
 
@@ -90,14 +90,14 @@ cdef bint read_trimming(Request request, int* word, Trimming* trimming) noexcept
 cdef bint check_trimming(Request request, Trimming* trimming) noexcept nogil:
     """Refuses the request and returns False if the options conflict."""
     if trimming.limit and not trimming.strategy:
-        request.refuse(b"ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
-    elif request.obeys:
+        request.reply_error(b"ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
+    elif request.from_primary:
         trimming.limit = 0  # the primary has already trimmed all of this
     elif trimming.has_limit and not trimming.is_rough:
-        request.refuse(b"ERR syntax error, LIMIT cannot be used without the special ~ option")
+        request.reply_error(b"ERR syntax error, LIMIT cannot be used without the special ~ option")
     elif trimming.is_rough and not trimming.has_limit:
         trimming.limit = _trimmed_at_once(request.db.small.stream_entries)
-    return not request.refusal.size
+    return not request.error.size
 
 
 cdef int64_t _trimmed_at_once(int64_t node_entries) noexcept nogil:
@@ -123,25 +123,25 @@ cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint tell
     if removed:
         request.changed(key, c"t", b"xtrim")
         if tells:
-            _retell_trimming(request, key, trimming)
+            _rewrite_trimming(request, key, trimming)
     return removed
 
 
-cdef void retell_bound(Request request, const Stream* stream, const Trimming* trimming) noexcept nogil:
+cdef void rewrite_bound(Request request, const Stream* stream, const Trimming* trimming) noexcept nogil:
     """Propagates the three arguments that make a replica trim to exactly what is left here."""
-    retell_text(request, b"MAXLEN" if trimming.strategy == MAXLEN else b"MINID")
-    retell_text(request, b"=")
+    rewrite_text(request, b"MAXLEN" if trimming.strategy == MAXLEN else b"MINID")
+    rewrite_text(request, b"=")
     if trimming.strategy == MAXLEN:
-        retell_integer(request, stream.length)
+        rewrite_integer(request, stream.length)
     else:
-        retell_id(request, stream.first_id if stream.length else LAST_ID)
+        rewrite_id(request, stream.first_id if stream.length else LAST_ID)
 
 
-cdef void _retell_trimming(Request request, const Key* key, const Trimming* trimming) noexcept nogil:
-    request.retell(5)
-    retell_text(request, b"XTRIM")
-    request.retell_word(key.name, key.size)
-    retell_bound(request, stream_of(key.record), trimming)
+cdef void _rewrite_trimming(Request request, const Key* key, const Trimming* trimming) noexcept nogil:
+    request.rewrite(5)
+    rewrite_text(request, b"XTRIM")
+    request.rewrite_arg(key.name, key.size)
+    rewrite_bound(request, stream_of(key.record), trimming)
 
 
 # With groups
@@ -151,11 +151,11 @@ cdef int64_t _trim_with_groups(Request request, Key* key, const Trimming* trimmi
     cdef Stream* stream = stream_of(key.record)
     cdef Buffer ids
     cdef int64_t first, others = 0
-    ids.start, ids.size, ids.room = NULL, 0, 0
+    ids.start, ids.size, ids.capacity = NULL, 0, 0
     first = _find_surplus(stream, trimming, &ids)
     if first:
         trim_to_length(stream, stream.length - first, 0, False)
-        _retell_trimming(request, key, trimming)
+        _rewrite_trimming(request, key, trimming)
     if ids.size and trimming.references == DELREF:
         drop_references(request, key, &ids)
     elif ids.size:
@@ -208,12 +208,12 @@ cdef void _remove(Request request, Key* key, const Buffer* ids) noexcept nogil:
     for nth in range(ids.size // sizeof(StreamId)):
         remove_entry(stream, (<const StreamId*> ids.start)[nth])
     stream.max_deleted_id = max_deleted_id
-    retell_ids(request, b"XDEL", key, NULL, ids)
-    request.retell(7)
-    retell_text(request, b"XSETID")
-    request.retell_word(key.name, key.size)
-    retell_id(request, stream.last_id)
-    retell_text(request, b"ENTRIESADDED")
-    retell_integer(request, stream.entries_added)
-    retell_text(request, b"MAXDELETEDID")
-    retell_id(request, max(max_deleted_id, <StreamId> 1))  # 0 would be ignored, and no entry is below 1
+    rewrite_ids(request, b"XDEL", key, NULL, ids)
+    request.rewrite(7)
+    rewrite_text(request, b"XSETID")
+    request.rewrite_arg(key.name, key.size)
+    rewrite_id(request, stream.last_id)
+    rewrite_text(request, b"ENTRIESADDED")
+    rewrite_integer(request, stream.entries_added)
+    rewrite_text(request, b"MAXDELETEDID")
+    rewrite_id(request, max(max_deleted_id, <StreamId> 1))  # 0 would be ignored, and no entry is below 1

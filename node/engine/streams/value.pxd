@@ -20,7 +20,7 @@ cdef enum:
 cdef struct Node:
     StreamId base  # less than or equal to the IDs of its entries
     char* pack
-    uint32_t size, room  # size and capacity, in bytes
+    uint32_t size, capacity  # size and capacity, in bytes
     uint32_t first  # offset in `pack` of the first entry that is not removed
     uint32_t live  # entries that are not removed
 
@@ -53,7 +53,7 @@ cdef struct Entry:
 
 cdef struct Cursor:  # iterates over entries
     const Stream* stream
-    Place place
+    Place position
     const Node* node  # NULL: past the end
     const char* fields  # the node's master fields, which most of its entries share
     int64_t width  # the number of master fields
@@ -86,7 +86,7 @@ cdef void set_counts(Node* node, int64_t live, int64_t removed) noexcept nogil
 cdef int64_t removed_in(const Node* node) noexcept nogil
 
 cdef void append_entry(
-    Stream* stream, StreamId id, const char** words, const size_t* sizes, int count, size_t text_bytes, const Limits* limits
+    Stream* stream, StreamId id, const char** argv, const size_t* sizes, int count, size_t text_bytes, const Limits* limits
 ) noexcept nogil
 cdef bint remove_entry(Stream* stream, StreamId id) noexcept nogil
 cdef int64_t trim_to_length(Stream* stream, int64_t length, int64_t limit, bint whole_nodes) noexcept nogil

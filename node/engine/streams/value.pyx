@@ -52,8 +52,8 @@ cdef inline const char* _end_of(const Node* node) noexcept nogil:
 
 
 cdef void open_node(Cursor* cursor) noexcept nogil:
-    """Opens the node at `cursor.place` and positions the cursor before its first entry."""
-    cdef const Node* node = <const Node*> entry_at(&cursor.stream.nodes, &cursor.place)
+    """Opens the node at `cursor.position` and positions the cursor before its first entry."""
+    cdef const Node* node = <const Node*> entry_at(&cursor.stream.nodes, &cursor.position)
     cursor.node, cursor.left = node, 0
     if node != NULL:
         cursor.fields = read_number(skip(skip(node.pack + PACK_HEAD_BYTES)), &cursor.width)
@@ -94,7 +94,7 @@ cdef bint next_entry(Cursor* cursor, Entry* entry) noexcept nogil:
         while read_entry(cursor, entry):
             if not entry.flags & REMOVED:
                 return True
-        move_on(&cursor.stream.nodes, &cursor.place)
+        move_on(&cursor.stream.nodes, &cursor.position)
         open_node(cursor)
     return False
 
@@ -122,7 +122,7 @@ cdef bint entry_before(Cursor* cursor, Entry* entry) noexcept nogil:
         while _step_back(cursor, entry):
             if not entry.flags & REMOVED:
                 return True
-        if not move_back(&cursor.stream.nodes, &cursor.place):
+        if not move_back(&cursor.stream.nodes, &cursor.position):
             cursor.node = NULL
             return False
         open_node(cursor)
@@ -134,10 +134,10 @@ cdef void _to_node(Cursor* cursor, const Stream* stream, StreamId id) noexcept n
     """Moves the cursor to the last node that starts at or below `id`, or else to the first node."""
     cdef const Node* node
     cursor.stream = stream
-    seek(&stream.nodes, id, &cursor.place)
-    node = <const Node*> entry_at(&stream.nodes, &cursor.place)
+    seek(&stream.nodes, id, &cursor.position)
+    node = <const Node*> entry_at(&stream.nodes, &cursor.position)
     if (node == NULL or node.base != id) and stream.nodes.size:
-        move_back(&stream.nodes, &cursor.place)
+        move_back(&stream.nodes, &cursor.position)
     open_node(cursor)
 
 
@@ -155,7 +155,7 @@ cdef void open_cursor(Cursor* cursor, const Stream* stream, StreamId low) noexce
     cursor.at = _end_of(cursor.node)
     _step_back(cursor, &entry)
     if entry.id < low:  # and all entries of the next node are above `low`
-        move_on(&stream.nodes, &cursor.place)
+        move_on(&stream.nodes, &cursor.position)
         open_node(cursor)
         return
     if 2 * (ms_of(low) - ms_of(cursor.node.base)) >= ms_of(entry.id) - ms_of(cursor.node.base):
@@ -226,7 +226,7 @@ cdef void set_counts(Node* node, int64_t live, int64_t removed) noexcept nogil:
     behind = skip(skip(start))
     old = <uint32_t> (behind - start)
     if size > old:
-        _make_room(node, size - old)
+        _make_capacity(node, size - old)
         start = node.pack + PACK_HEAD_BYTES
     memmove(start + size, start + old, node.size - PACK_HEAD_BYTES - old)
     memcpy(start, counts, size)
@@ -235,13 +235,13 @@ cdef void set_counts(Node* node, int64_t live, int64_t removed) noexcept nogil:
     put_bytes(node.pack, node.size, 4)
 
 
-cdef void _make_room(Node* node, size_t more) noexcept nogil:
-    cdef size_t room = node.size + more
-    if room > node.room:
+cdef void _make_capacity(Node* node, size_t more) noexcept nogil:
+    cdef size_t capacity = node.size + more
+    if capacity > node.capacity:
         if node.size:
-            room += room >> 2
-        node.pack = <char*> resized(node.pack, room)
-        node.room = <uint32_t> room
+            capacity += capacity >> 2
+        node.pack = <char*> resized(node.pack, capacity)
+        node.capacity = <uint32_t> capacity
 
 
 cdef inline size_t _needed(size_t text_bytes, int count) noexcept nogil:
@@ -251,23 +251,23 @@ cdef inline size_t _needed(size_t text_bytes, int count) noexcept nogil:
 
 cdef void _fit(Node* node) noexcept nogil:
     """Releases the spare capacity of a node that will get no more entries."""
-    if node.room > node.size:
+    if node.capacity > node.size:
         node.pack = <char*> resized(node.pack, node.size)
-        node.room = node.size
+        node.capacity = node.size
 
 
 cdef Node* _begin_node(
-    Stream* stream, StreamId base, const char** words, const size_t* sizes, int count, size_t text_bytes
+    Stream* stream, StreamId base, const char** argv, const size_t* sizes, int count, size_t text_bytes
 ) noexcept nogil:
     """Adds an empty node, with the fields of the given entry as its master fields."""
     cdef Node* node = <Node*> add_to(&stream.nodes, base)
     cdef char* at
-    cdef int word
-    node.pack, node.size, node.room = NULL, 0, 0
-    _make_room(node, 2 * _needed(text_bytes, count))
+    cdef int arg
+    node.pack, node.size, node.capacity = NULL, 0, 0
+    _make_capacity(node, 2 * _needed(text_bytes, count))
     at = write_number(write_number(write_number(node.pack + PACK_HEAD_BYTES, 0), 0), count // 2)
-    for word in range(0, count, 2):
-        at = write_text(at, words[word], sizes[word])
+    for arg in range(0, count, 2):
+        at = write_text(at, argv[arg], sizes[arg])
     at = write_number(at, 0)
     at[0] = <char> LISTPACK_END
     node.first, node.live = <uint32_t> (at - node.pack), 0
@@ -276,15 +276,15 @@ cdef Node* _begin_node(
     return node
 
 
-cdef bint _has_fields(const Node* node, const char** words, int count, const size_t* sizes) noexcept nogil:
+cdef bint _has_fields(const Node* node, const char** argv, int count, const size_t* sizes) noexcept nogil:
     """Whether an entry's fields equal the node's master fields."""
     cdef int64_t width
     cdef const char* field = read_number(skip(skip(node.pack + PACK_HEAD_BYTES)), &width)
-    cdef int word
+    cdef int arg
     if 2 * width != count:
         return False
-    for word in range(0, count, 2):
-        if not is_text(field, words[word], sizes[word]):
+    for arg in range(0, count, 2):
+        if not is_text(field, argv[arg], sizes[arg]):
             return False
         field = skip(field)
     return True
@@ -315,11 +315,11 @@ cdef int64_t _cut_from(const Stream* stream, Node* node, StreamId id, int64_t re
 
 
 cdef void append_entry(
-    Stream* stream, StreamId id, const char** words, const size_t* sizes, int count, size_t text_bytes, const Limits* limits
+    Stream* stream, StreamId id, const char** argv, const size_t* sizes, int count, size_t text_bytes, const Limits* limits
 ) noexcept nogil:
     """Adds an entry (field, value, field, value, …), `text_bytes` long in all; its ID must be above `last_id`."""
     cdef Node* node = <Node*> last_entry(&stream.nodes)
-    cdef int flags = SAME_FIELDS, step = 2, word = 1, elements
+    cdef int flags = SAME_FIELDS, step = 2, arg = 1, elements
     cdef char* at
     cdef int64_t removed = removed_in(node) if node != NULL else 0
     if removed:
@@ -330,10 +330,10 @@ cdef void append_entry(
         _fit(node)
         node = NULL
     if node == NULL:
-        node, removed = _begin_node(stream, id, words, sizes, count, text_bytes), 0
-    elif not _has_fields(node, words, count, sizes):
-        flags, step, word = 0, 1, 0
-    _make_room(node, _needed(text_bytes, count))
+        node, removed = _begin_node(stream, id, argv, sizes, count, text_bytes), 0
+    elif not _has_fields(node, argv, count, sizes):
+        flags, step, arg = 0, 1, 0
+    _make_capacity(node, _needed(text_bytes, count))
     at = write_number(node.pack + node.size - 1, flags)
     at = write_number(at, <int64_t> (ms_of(id) - ms_of(node.base)))
     at = write_number(at, <int64_t> (seq_of(id) - seq_of(node.base)))
@@ -341,9 +341,9 @@ cdef void append_entry(
     if not flags:
         at = write_number(at, count // 2)
         elements += 1
-    while word < count:
-        at = write_text(at, words[word], sizes[word])
-        word += step
+    while arg < count:
+        at = write_text(at, argv[arg], sizes[arg])
+        arg += step
     at = write_number(at, elements)
     at[0] = <char> LISTPACK_END
     node.size = <uint32_t> (at - node.pack) + 1
@@ -358,11 +358,11 @@ cdef void append_entry(
     stream.length += 1
 
 
-cdef void _pass_removed(Stream* stream, const Place* place) noexcept nogil:
+cdef void _pass_removed(Stream* stream, const Place* position) noexcept nogil:
     """Advances the node's `first` offset to its first live entry."""
     cdef Cursor cursor
     cdef Entry entry
-    cursor.stream, cursor.place = stream, place[0]
+    cursor.stream, cursor.position = stream, position[0]
     open_node(&cursor)
     while read_entry(&cursor, &entry):
         if not entry.flags & REMOVED:
@@ -387,7 +387,7 @@ cdef bint remove_entry(Stream* stream, StreamId id) noexcept nogil:
         (<char*> entry.start)[0] |= REMOVED
         set_counts(node, node.live - 1, removed_in(node) + 1)
         if is_first:
-            _pass_removed(stream, &cursor.place)
+            _pass_removed(stream, &cursor.position)
     stream.length -= 1
     stream.max_deleted_id = max(stream.max_deleted_id, id)
     if id == stream.first_id:
@@ -400,19 +400,19 @@ cdef void find_first(Stream* stream) noexcept nogil:
     cdef Cursor cursor
     cdef Entry entry
     cursor.stream = stream
-    to_first(&cursor.place)
+    to_first(&cursor.position)
     open_node(&cursor)
     stream.first_id = entry.id if next_entry(&cursor, &entry) else 0
 
 
 cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept nogil:
     """Frees the first `count` nodes. `removed` counts their entries plus any trimmed from the next node."""
-    cdef Place place
+    cdef Place position
     cdef uint32_t _
-    to_first(&place)
+    to_first(&position)
     for _ in range(count):
-        free((<Node*> entry_at(&stream.nodes, &place)).pack)
-        move_on(&stream.nodes, &place)
+        free((<Node*> entry_at(&stream.nodes, &position)).pack)
+        move_on(&stream.nodes, &position)
     if count:
         take_first(&stream.nodes, count)
     if removed:
@@ -420,13 +420,13 @@ cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept 
         find_first(stream)
 
 
-cdef int64_t _remove_first(Stream* stream, Place* place, int64_t count, StreamId below) noexcept nogil:
+cdef int64_t _remove_first(Stream* stream, Place* position, int64_t count, StreamId below) noexcept nogil:
     """Removes up to `count` leading entries below ID `below` without emptying the node; returns how many."""
     cdef Cursor cursor
     cdef Entry entry
     cdef Node* node
     cdef int64_t removed = 0
-    cursor.stream, cursor.place = stream, place[0]
+    cursor.stream, cursor.position = stream, position[0]
     open_node(&cursor)
     node = <Node*> cursor.node
     while read_entry(&cursor, &entry) and entry.id < below:
@@ -437,7 +437,7 @@ cdef int64_t _remove_first(Stream* stream, Place* place, int64_t count, StreamId
             removed += 1
     if removed:
         set_counts(node, node.live - removed, removed_in(node) + removed)
-        _pass_removed(stream, place)
+        _pass_removed(stream, position)
     return removed
 
 
@@ -448,20 +448,20 @@ cdef int64_t trim_to_length(Stream* stream, int64_t length, int64_t limit, bint 
     """
     cdef uint32_t dropped = 0
     cdef int64_t removed = 0, surplus
-    cdef Place place
+    cdef Place position
     cdef Node* node
-    to_first(&place)
+    to_first(&position)
     while stream.length - removed > length:
-        node, surplus = <Node*> entry_at(&stream.nodes, &place), stream.length - removed - length
+        node, surplus = <Node*> entry_at(&stream.nodes, &position), stream.length - removed - length
         if limit and removed + node.live > limit:
             break
         if node.live > surplus:
             if not whole_nodes:
-                removed += _remove_first(stream, &place, surplus, LAST_ID)
+                removed += _remove_first(stream, &position, surplus, LAST_ID)
             break
         dropped += 1
         removed += node.live
-        move_on(&stream.nodes, &place)
+        move_on(&stream.nodes, &position)
     _drop_nodes(stream, dropped, removed)
     return removed
 
@@ -475,18 +475,18 @@ cdef int64_t trim_below(Stream* stream, StreamId id, int64_t limit, bint whole_n
     if stream.first_id >= id:
         return 0
     cursor.stream = stream
-    to_first(&cursor.place)
+    to_first(&cursor.position)
     open_node(&cursor)
     while cursor.node != NULL and cursor.node.base < id and not (limit and removed + cursor.node.live > limit):
         cursor.at = _end_of(cursor.node)
         _step_back(&cursor, &last)
         if last.id >= id:
             if not whole_nodes:
-                removed += _remove_first(stream, &cursor.place, cursor.node.live, id)
+                removed += _remove_first(stream, &cursor.position, cursor.node.live, id)
             break
         dropped += 1
         removed += cursor.node.live
-        move_on(&stream.nodes, &cursor.place)
+        move_on(&stream.nodes, &cursor.position)
         open_node(&cursor)
     _drop_nodes(stream, dropped, removed)
     return removed
@@ -503,7 +503,7 @@ cdef Stream* new_stream() noexcept nogil:
     stream.length = stream.entries_added = 0
     stream.first_id = stream.last_id = stream.max_deleted_id = 0
     stream.groups.items = NULL
-    stream.groups.count = stream.groups.room = 0
+    stream.groups.count = stream.groups.capacity = 0
     stream.producers = NULL
     stream.radix.keys = 0
     return stream
@@ -521,13 +521,13 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
     cdef const Stream* stream = <const Stream*> value
     cdef size_t total = 0, seen = 0
     cdef const Node* node
-    cdef Place place
-    to_first(&place)
+    cdef Place position
+    to_first(&position)
     while seen < stream.nodes.count and (seen < samples or not samples):
-        node = <const Node*> entry_at(&stream.nodes, &place)
-        total += node.room + BLOCK_BYTES
+        node = <const Node*> entry_at(&stream.nodes, &position)
+        total += node.capacity + BLOCK_BYTES
         seen += 1
-        move_on(&stream.nodes, &place)
+        move_on(&stream.nodes, &position)
     if seen:
         total = <size_t> (<double> total / seen * stream.nodes.count)
     total += order_bytes(&stream.nodes) + groups_bytes(&stream.groups) + producers_bytes(stream.producers)
@@ -539,30 +539,30 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef Stream* other = <Stream*> allocate(sizeof(Stream))
     cdef const char* pack
     cdef Node* node
-    cdef Place place
+    cdef Place position
     other[0] = stream[0]
     other.head.owners = 1
     copy_order(&stream.nodes, &other.nodes)
     copy_groups(&stream.groups, &other.groups)
     other.producers = copy_producers(stream.producers)
-    to_first(&place)
-    while place.chunk < other.nodes.size:
-        node = <Node*> entry_at(&other.nodes, &place)
+    to_first(&position)
+    while position.chunk < other.nodes.size:
+        node = <Node*> entry_at(&other.nodes, &position)
         pack = node.pack
-        node.pack, node.room = <char*> allocate(node.size), node.size
+        node.pack, node.capacity = <char*> allocate(node.size), node.size
         memcpy(node.pack, pack, node.size)
-        move_on(&other.nodes, &place)
+        move_on(&other.nodes, &position)
     return &other.head
 
 
 cdef bint _free(void* value, size_t* _at) noexcept nogil:
     cdef Stream* stream = <Stream*> value
-    cdef Place place
+    cdef Place position
     if stream.nodes.size:
-        place.chunk, place.at = stream.nodes.size - 1, 0
-        while place.chunk < stream.nodes.size:
-            free((<Node*> entry_at(&stream.nodes, &place)).pack)
-            move_on(&stream.nodes, &place)
+        position.chunk, position.at = stream.nodes.size - 1, 0
+        while position.chunk < stream.nodes.size:
+            free((<Node*> entry_at(&stream.nodes, &position)).pack)
+            move_on(&stream.nodes, &position)
         close_last(&stream.nodes)
     if stream.nodes.size or close_some_groups(&stream.groups):
         return True

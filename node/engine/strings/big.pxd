@@ -12,7 +12,7 @@ cdef struct BigString:
     Value head
     char* start
     size_t size
-    size_t room
+    size_t capacity
 
 
 cdef Type string_type

@@ -14,7 +14,7 @@ cdef BigString* new_string(const char* text, size_t size) noexcept nogil:
     """Creates a string from `text`. If `text` is NULL, the caller writes the bytes."""
     cdef BigString* made = <BigString*> allocate(sizeof(BigString))
     made.head.type, made.head.owners = &string_type, 1
-    made.start, made.size, made.room = <char*> allocate(size), size, size
+    made.start, made.size, made.capacity = <char*> allocate(size), size, size
     if text != NULL:
         memcpy(made.start, text, size)
     return made
@@ -22,9 +22,9 @@ cdef BigString* new_string(const char* text, size_t size) noexcept nogil:
 
 cdef void resize_string(BigString* string, size_t size) noexcept nogil:
     """Truncates the string, or pads it with zeros."""
-    if size > string.room or size < string.room // 2:
-        string.room = size + (size // SPARE_SHARE if size > string.size else 0)
-        string.start = <char*> resized(string.start, string.room)
+    if size > string.capacity or size < string.capacity // 2:
+        string.capacity = size + (size // SPARE_SHARE if size > string.size else 0)
+        string.start = <char*> resized(string.start, string.capacity)
     if size > string.size:
         memset(string.start + string.size, 0, size - string.size)
     string.size = size
@@ -39,7 +39,7 @@ cdef size_t _length(const char* record) noexcept nogil:
 
 
 cdef size_t _bytes(const Value* value, size_t _samples) noexcept nogil:
-    return sizeof(BigString) + (<const BigString*> value).room
+    return sizeof(BigString) + (<const BigString*> value).capacity
 
 
 cdef Value* _copy(const Value* value) noexcept nogil:
@@ -50,7 +50,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
 cdef bint _free(void* value, size_t* at) noexcept nogil:
     """Returns a very long string's pages to the kernel in steps, because that is the slowest part."""
     cdef BigString* string = <BigString*> value
-    if string.room - at[0] > FREED_BYTES:
+    if string.capacity - at[0] > FREED_BYTES:
         give_pages(string.start + at[0], FREED_BYTES)
         at[0] += FREED_BYTES
         return True

@@ -10,11 +10,11 @@ Source: the pages of these commands; bitops.c of Redis 7.2 for the order of chec
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport STRING, STRING_BYTES_MAX, VALUE
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.strings.big cimport BigString, new_string
 from node.engine.strings.bits cimport combine, count_bits, find_bit
 from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, read_string
@@ -34,15 +34,15 @@ cdef const char* BAD_BIT = b"ERR bit is not an integer or out of range"
 # Single bits
 
 
-cdef bint _offset(Request request, int word, int width, int64_t* offset) noexcept nogil:
+cdef bint _offset(Request request, int arg, int width, int64_t* offset) noexcept nogil:
     """Parses a bit offset; with `width`, `#3` means three times the width. False if refused."""
-    cdef bint is_multiple = width > 0 and request.sizes[word] and request.words[word][0] == c"#"
-    if parse_integer(request.words[word] + is_multiple, request.sizes[word] - is_multiple, offset):
+    cdef bint is_multiple = width > 0 and request.sizes[arg] and request.argv[arg][0] == c"#"
+    if parse_integer(request.argv[arg] + is_multiple, request.sizes[arg] - is_multiple, offset):
         if is_multiple:
             offset[0] = offset[0] * width if 0 <= offset[0] < INT64_MAX // width else -1
         if offset[0] >= 0 and offset[0] >> 3 < longest_string(request):
             return True
-    request.refuse(b"ERR bit offset is not an integer or out of range")
+    request.reply_error(b"ERR bit offset is not an integer or out of range")
     return False
 
 
@@ -55,7 +55,7 @@ cdef int getbit(Request request) noexcept nogil:
     cdef int64_t offset
     cdef Key key
     cdef Text text
-    if not _offset(request, 2, 0, &offset) or read_string(request, &key, 1, &text) == REFUSED:
+    if not _offset(request, 2, 0, &offset) or read_string(request, &key, 1, &text) == FAILED:
         return 0
     return request.reply_integer(_bit_at(&text, offset))
 
@@ -69,9 +69,9 @@ cdef int setbit(Request request) noexcept nogil:
     cdef bint old
     if not _offset(request, 2, 0, &offset):
         return 0
-    if not parse_integer(request.words[3], request.sizes[3], &bit) or bit & ~1:
-        return request.refuse(BAD_BIT)
-    if find_string(request, &key, 1, &text) == REFUSED or not may_grow_string(request, &key, (offset >> 3) + 1):
+    if not parse_integer(request.argv[3], request.sizes[3], &bit) or bit & ~1:
+        return request.reply_error(BAD_BIT)
+    if find_string(request, &key, 1, &text) == FAILED or not may_grow_string(request, &key, (offset >> 3) + 1):
         return 0
     place, old = offset >> 3, _bit_at(&text, offset)
     if old != bit or place >= text.size:
@@ -85,12 +85,12 @@ cdef int setbit(Request request) noexcept nogil:
 # Ranges
 
 
-cdef bint _in_bits(Request request, int word, bint* in_bits) noexcept nogil:
+cdef bint _in_bits(Request request, int arg, bint* in_bits) noexcept nogil:
     """Parses BIT or BYTE into `in_bits`; refuses any other argument and returns False."""
-    in_bits[0] = request.is_word(word, b"bit")
-    if in_bits[0] or request.is_word(word, b"byte"):
+    in_bits[0] = request.arg_is(arg, b"bit")
+    if in_bits[0] or request.arg_is(arg, b"byte"):
         return True
-    request.refuse_syntax()
+    request.reply_syntax_error()
     return False
 
 
@@ -111,15 +111,15 @@ cdef int bitcount(Request request) noexcept nogil:
     cdef Key key
     cdef Text text
     cdef int found
-    if request.count > 2:
-        if request.count != 4 and request.count != 5:
-            return request.refuse_syntax()
+    if request.argc > 2:
+        if request.argc != 4 and request.argc != 5:
+            return request.reply_syntax_error()
         if not request.integer(2, &start) or not request.integer(3, &end):
             return 0
-        if request.count == 5 and not _in_bits(request, 4, &in_bits):
+        if request.argc == 5 and not _in_bits(request, 4, &in_bits):
             return 0
     found = read_string(request, &key, 1, &text)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == MISSING or (start < 0 and end < 0 and start > end):
         return request.reply_integer(0)
@@ -136,23 +136,23 @@ cdef int bitpos(Request request) noexcept nogil:
     if not request.integer(2, &bit):
         return 0
     if bit & ~1:
-        return request.refuse(b"ERR The bit argument must be 1 or 0.")
-    if request.count > 6:
-        return request.refuse_syntax()
-    if request.count > 3 and not request.integer(3, &start):
+        return request.reply_error(b"ERR The bit argument must be 1 or 0.")
+    if request.argc > 6:
+        return request.reply_syntax_error()
+    if request.argc > 3 and not request.integer(3, &start):
         return 0
-    if request.count == 6 and not _in_bits(request, 5, &in_bits):
+    if request.argc == 6 and not _in_bits(request, 5, &in_bits):
         return 0
-    if request.count > 4 and not request.integer(4, &end):
+    if request.argc > 4 and not request.integer(4, &end):
         return 0
     found = read_string(request, &key, 1, &text)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == MISSING:
         return request.reply_integer(-bit)
     _range(text.size, &start, &end, in_bits)
     position = find_bit(<const unsigned char*> text.start, bit, start, end)
-    if position < 0 and not bit and request.count < 5 and start < end:
+    if position < 0 and not bit and request.argc < 5 and start < end:
         position = end  # with no end given, the string counts as padded with zeros
     return request.reply_integer(position)
 
@@ -164,28 +164,28 @@ cdef char _operation(Request request) noexcept nogil:
     """BITOP's operation as a letter: `A`nd, `O`r, `X`or, `N`ot, `1` for ONE, `B` for ANDOR, `D` for DIFF
     (the first string alone), `E` for DIFF1 (the others alone). 0 if the request is refused.
     """
-    if request.is_word(1, b"and"):
+    if request.arg_is(1, b"and"):
         return c"A"
-    if request.is_word(1, b"or"):
+    if request.arg_is(1, b"or"):
         return c"O"
-    if request.is_word(1, b"xor"):
+    if request.arg_is(1, b"xor"):
         return c"X"
-    if request.is_word(1, b"one"):
+    if request.arg_is(1, b"one"):
         return c"1"
-    if request.is_word(1, b"not"):
-        return c"N" if request.count == 4 else request.refuse(b"ERR BITOP NOT must be called with a single source key.")
-    if request.is_word(1, b"diff"):
-        return c"D" if request.count > 4 else request.refuse(b"ERR BITOP DIFF must be called with at least two source keys.")
-    if request.is_word(1, b"diff1"):
-        return c"E" if request.count > 4 else request.refuse(b"ERR BITOP DIFF1 must be called with at least two source keys.")
-    if request.is_word(1, b"andor"):
-        return c"B" if request.count > 4 else request.refuse(b"ERR BITOP ANDOR must be called with at least two source keys.")
-    return request.refuse_syntax()
+    if request.arg_is(1, b"not"):
+        return c"N" if request.argc == 4 else request.reply_error(b"ERR BITOP NOT must be called with a single source key.")
+    if request.arg_is(1, b"diff"):
+        return c"D" if request.argc > 4 else request.reply_error(b"ERR BITOP DIFF must be called with at least two source keys.")
+    if request.arg_is(1, b"diff1"):
+        return c"E" if request.argc > 4 else request.reply_error(b"ERR BITOP DIFF1 must be called with at least two source keys.")
+    if request.arg_is(1, b"andor"):
+        return c"B" if request.argc > 4 else request.reply_error(b"ERR BITOP ANDOR must be called with at least two source keys.")
+    return request.reply_syntax_error()
 
 
 cdef int bitop(Request request) noexcept nogil:
     cdef char operation = _operation(request)
-    cdef int count = request.count - 3, at
+    cdef int count = request.argc - 3, at
     cdef Text[ON_STACK] on_stack
     cdef Text* texts
     cdef Key key
@@ -196,10 +196,10 @@ cdef int bitop(Request request) noexcept nogil:
         return 0
     texts = &on_stack[0] if count <= ON_STACK else <Text*> allocate(count * sizeof(Text))
     for at in range(count):
-        if read_string(request, &key, 3 + at, &texts[at]) == REFUSED:
+        if read_string(request, &key, 3 + at, &texts[at]) == FAILED:
             break
         size = max(size, texts[at].size)
-    if not request.refusal.size and request.has_memory(size * (3 if operation == c"1" else 1)):
+    if not request.error.size and request.has_memory(size * (3 if operation == c"1" else 1)):
         if size <= STRING_BYTES_MAX:
             _combine(<unsigned char*> few, size, texts, count, operation)
         else:
@@ -224,12 +224,12 @@ cdef int bitop(Request request) noexcept nogil:
 cdef void _propagate_result(Request request, const Key* key, const char* result, size_t size) noexcept nogil:
     """Propagates SET or DEL instead of an operation that Valkey and Redis before 8.2 lack."""
     if not size:
-        request.retell_removal(key)
+        request.rewrite_as_del(key)
         return
-    request.retell(3)
-    request.retell_word(b"SET", 3)
-    request.retell_word(key.name, key.size)
-    request.retell_word(result, size)
+    request.rewrite(3)
+    request.rewrite_arg(b"SET", 3)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(result, size)
 
 
 cdef void _combine(unsigned char* out, size_t size, const Text* texts, int count, char operation) noexcept nogil:
@@ -368,51 +368,51 @@ cdef bint _compute(const Step* step, uint64_t old, uint64_t* new) noexcept nogil
     return True
 
 
-cdef bint _read_type(Request request, int word, Step* step) noexcept nogil:
+cdef bint _read_type(Request request, int arg, Step* step) noexcept nogil:
     """Parses a type such as `u8` or `i16`; False if the request is refused."""
-    cdef const char* text = request.words[word]
+    cdef const char* text = request.argv[arg]
     cdef int64_t width
-    if request.sizes[word] and (text[0] == c"i" or text[0] == c"u"):
+    if request.sizes[arg] and (text[0] == c"i" or text[0] == c"u"):
         step.signed = text[0] == c"i"
-        if parse_integer(text + 1, request.sizes[word] - 1, &width) and 1 <= width <= 63 + step.signed:
+        if parse_integer(text + 1, request.sizes[arg] - 1, &width) and 1 <= width <= 63 + step.signed:
             step.width = <int> width
             return True
-    request.refuse(b"ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
+    request.reply_error(b"ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
     return False
 
 
 cdef int _read_steps(Request request, Step* steps) noexcept nogil:
     """Parses the operations and returns their number; -1 if the request is refused."""
-    cdef int at = 2, count = 0, overflow = WRAP, words
+    cdef int at = 2, count = 0, overflow = WRAP, argv
     cdef Step* step
-    while at < request.count:
+    while at < request.argc:
         step = &steps[count]
-        step.what = GET if request.is_word(at, b"get") else SET if request.is_word(at, b"set") else INCRBY
-        if step.what == INCRBY and not request.is_word(at, b"incrby"):
-            if not request.is_word(at, b"overflow") or at + 1 == request.count:
-                request.refuse_syntax()
+        step.what = GET if request.arg_is(at, b"get") else SET if request.arg_is(at, b"set") else INCRBY
+        if step.what == INCRBY and not request.arg_is(at, b"incrby"):
+            if not request.arg_is(at, b"overflow") or at + 1 == request.argc:
+                request.reply_syntax_error()
                 return -1
-            if request.is_word(at + 1, b"wrap"):
+            if request.arg_is(at + 1, b"wrap"):
                 overflow = WRAP
-            elif request.is_word(at + 1, b"sat"):
+            elif request.arg_is(at + 1, b"sat"):
                 overflow = SAT
-            elif request.is_word(at + 1, b"fail"):
+            elif request.arg_is(at + 1, b"fail"):
                 overflow = FAIL
             else:
-                request.refuse(b"ERR Invalid OVERFLOW type specified")
+                request.reply_error(b"ERR Invalid OVERFLOW type specified")
                 return -1
             at += 2
             continue
-        words = 3 if step.what == GET else 4
-        if at + words > request.count:
-            request.refuse_syntax()
+        argv = 3 if step.what == GET else 4
+        if at + argv > request.argc:
+            request.reply_syntax_error()
             return -1
         step.overflow = overflow
         if not _read_type(request, at + 1, step) or not _offset(request, at + 2, step.width, &step.offset):
             return -1
         if step.what != GET and not request.integer(at + 3, &step.amount):
             return -1
-        at += words
+        at += argv
         count += 1
     return count
 
@@ -421,7 +421,7 @@ cdef void _read_fields(Request request, const Step* steps, int count) noexcept n
     cdef Key key
     cdef Text text
     cdef int at
-    if read_string(request, &key, 1, &text) == REFUSED:
+    if read_string(request, &key, 1, &text) == FAILED:
         return
     request.reply_length(c"*", count)
     for at in range(count):
@@ -436,7 +436,7 @@ cdef void _change_fields(Request request, const Step* steps, int count) noexcept
     cdef int at
     cdef uint64_t old, new
     cdef bint has_changed
-    if find_string(request, &key, 1, &text) == REFUSED:
+    if find_string(request, &key, 1, &text) == FAILED:
         return
     size = text.size
     for at in range(count):
@@ -463,13 +463,13 @@ cdef void _change_fields(Request request, const Step* steps, int count) noexcept
 
 cdef int _bitfield(Request request, bint may_change) noexcept nogil:
     cdef Step[ON_STACK] on_stack
-    cdef Step* steps = &on_stack[0] if request.count <= 3 * ON_STACK else <Step*> allocate(request.count // 3 * sizeof(Step))
+    cdef Step* steps = &on_stack[0] if request.argc <= 3 * ON_STACK else <Step*> allocate(request.argc // 3 * sizeof(Step))
     cdef int count = _read_steps(request, steps), at
     cdef bint changes = False
     for at in range(count):
         changes = changes or steps[at].what != GET
     if changes and not may_change:
-        request.refuse(b"ERR BITFIELD_RO only supports the GET subcommand")
+        request.reply_error(b"ERR BITFIELD_RO only supports the GET subcommand")
     elif changes:
         _change_fields(request, steps, count)
     elif count >= 0:
@@ -490,34 +490,34 @@ cdef int bitfield_ro(Request request) noexcept nogil:
 OF_BITMAPS = {"group": "bitmap", "categories": ["bitmap"]}
 
 compiled(
-    whole(setbit), b"SETBIT", "Sets or clears a bit of a string and returns its old value; creates the key if needed.",
+    engine_handler(setbit), b"SETBIT", "Sets or clears a bit of a string and returns its old value; creates the key if needed.",
     arity=4, since="2.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | ACCESS | UPDATE)], complexity="O(1)", **OF_BITMAPS,
 )
 compiled(
-    whole(getbit), b"GETBIT", "Returns a bit of a string, or 0 past its end.",
+    engine_handler(getbit), b"GETBIT", "Returns a bit of a string, or 0 past its end.",
     arity=3, since="2.2.0", flags=READONLY | FAST, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_BITMAPS,
 )
 compiled(
-    whole(bitcount), b"BITCOUNT", "Returns how many bits of a string, or of a part of it, are set.",
+    engine_handler(bitcount), b"BITCOUNT", "Returns how many bits of a string, or of a part of it, are set.",
     arity=-2, since="2.6.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(N)", **OF_BITMAPS,
 )
 compiled(
-    whole(bitpos), b"BITPOS", "Returns the position of the first set or clear bit in a string, or in a range of it.",
+    engine_handler(bitpos), b"BITPOS", "Returns the position of the first set or clear bit in a string, or in a range of it.",
     arity=-3, since="2.8.7", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(N)", **OF_BITMAPS,
 )
 compiled(
-    whole(bitop), b"BITOP", "Combines strings bit by bit, stores the result in a key and returns its length in bytes.",
+    engine_handler(bitop), b"BITOP", "Combines strings bit by bit, stores the result in a key and returns its length in bytes.",
     arity=-4, since="2.6.0", flags=WRITE | DENYOOM, keys=[key_at(2, OW | UPDATE), keys(3, RO | ACCESS)], complexity="O(N)",
     **OF_BITMAPS,
 )
 compiled(
-    whole(bitfield), b"BITFIELD", "Reads and changes integers of any width in a string, several in one command.",
+    engine_handler(bitfield), b"BITFIELD", "Reads and changes integers of any width in a string, several in one command.",
     arity=-2, since="3.2.0", flags=WRITE | DENYOOM,
     keys=[key_at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS, "This command allows both access and modification of the key")],
     complexity="O(N), N: operations", **OF_BITMAPS,
 )
 compiled(
-    whole(bitfield_ro), b"BITFIELD_RO", "Reads integers of any width in a string.",
+    engine_handler(bitfield_ro), b"BITFIELD_RO", "Reads integers of any width in a string.",
     arity=-2, since="6.0.0", flags=READONLY | FAST, keys=[key_at(1, RO | ACCESS)],
     complexity="O(N), N: operations", **OF_BITMAPS,
 )

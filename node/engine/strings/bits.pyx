@@ -33,15 +33,15 @@ cdef int64_t find_bit(const unsigned char* data, bint bit, int64_t start, int64_
     cdef int64_t at = start >> 3, last = (stop + 7) >> 3, position
     cdef unsigned int flip = 0 if bit else 0xFF, candidates
     cdef uint64_t boring = 0 if bit else ~<uint64_t> 0
-    cdef uint64_t[4] words
+    cdef uint64_t[4] argv
     if start >= stop:
         return -1
     candidates = (data[at] ^ flip) & (0xFF >> (start & 7))
     if not candidates:
         at += 1
         while at + 32 <= last:
-            memcpy(words, data + at, 32)
-            if (words[0] ^ boring) | (words[1] ^ boring) | (words[2] ^ boring) | (words[3] ^ boring):
+            memcpy(argv, data + at, 32)
+            if (argv[0] ^ boring) | (argv[1] ^ boring) | (argv[2] ^ boring) | (argv[3] ^ boring):
                 break
             at += 32
         while at < last and data[at] == (flip & 0xFF):

@@ -9,16 +9,16 @@ Source: the INCREX page; redis-server 8.8 for the order of checks and for propag
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.disposal cimport EXPIRED
-from node.engine.keys.removal cimport retell_lazy_removal
+from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.long_doubles cimport (
     LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double,
 )
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport TIMED
-from node.engine.request cimport FOUND, REFUSED, Key, Request
-from node.engine.strings.options cimport NONE, PERSIST, expiry_word, read_deadline
+from node.engine.request cimport FOUND, FAILED, Key, Request
+from node.engine.strings.options cimport NONE, PERSIST, expiry_arg, read_expiry
 from node.engine.strings.value cimport Text, find_string, keep_bytes, keep_integer
 
 from node.engine.strings.commands import COUNTS
@@ -42,56 +42,56 @@ cdef struct Step:
 
 cdef bint _read_options(Request request, Step* step) noexcept nogil:
     """False if the request is refused. The increment is the only number parsed here."""
-    cdef int word = 2, ttl
-    cdef int* place
+    cdef int arg = 2, ttl
+    cdef int* position
     step.more = step.lowest = step.highest = step.amount = 0
     step.integer, step.number = 1, 1
     step.ttl, step.is_float, step.saturates, step.only_new = NONE, False, False, False
-    while word < request.count:
-        ttl, place = expiry_word(request, word), NULL
+    while arg < request.argc:
+        ttl, position = expiry_arg(request, arg), NULL
         if ttl != NONE:
             if step.ttl != NONE:
                 break
             step.ttl = ttl
             if ttl != PERSIST:
-                place = &step.amount
-        elif request.is_word(word, b"byint") or request.is_word(word, b"byfloat"):
-            place, step.is_float = &step.more, request.is_word(word, b"byfloat")
-        elif request.is_word(word, b"lbound"):
-            place = &step.lowest
-        elif request.is_word(word, b"ubound"):
-            place = &step.highest
-        elif request.is_word(word, b"saturate") and not step.saturates:
+                position = &step.amount
+        elif request.arg_is(arg, b"byint") or request.arg_is(arg, b"byfloat"):
+            position, step.is_float = &step.more, request.arg_is(arg, b"byfloat")
+        elif request.arg_is(arg, b"lbound"):
+            position = &step.lowest
+        elif request.arg_is(arg, b"ubound"):
+            position = &step.highest
+        elif request.arg_is(arg, b"saturate") and not step.saturates:
             step.saturates = True
-        elif request.is_word(word, b"enx") and not step.only_new:
+        elif request.arg_is(arg, b"enx") and not step.only_new:
             step.only_new = True
         else:
             break
-        if place != NULL:
-            if word + 1 == request.count or place[0]:
+        if position != NULL:
+            if arg + 1 == request.argc or position[0]:
                 break
-            word += 1
-            place[0] = word
-            if place == &step.more and not _read_increment(request, step):
+            arg += 1
+            position[0] = arg
+            if position == &step.more and not _read_increment(request, step):
                 return False
-        word += 1
-    if word < request.count or (step.only_new and step.ttl == PERSIST):
-        request.refuse_syntax()
+        arg += 1
+    if arg < request.argc or (step.only_new and step.ttl == PERSIST):
+        request.reply_syntax_error()
         return False
     return True
 
 
-cdef bint _read_integer(Request request, int word, const char* why, int64_t* value) noexcept nogil:
-    """Parses argument `word`, or leaves `value` unchanged if `word` is 0; False if the request is refused."""
-    if word and not parse_integer(request.words[word], request.sizes[word], value):
-        request.refuse(why)
+cdef bint _read_integer(Request request, int arg, const char* why, int64_t* value) noexcept nogil:
+    """Parses argument `arg`, or leaves `value` unchanged if `arg` is 0; False if the request is refused."""
+    if arg and not parse_integer(request.argv[arg], request.sizes[arg], value):
+        request.reply_error(why)
         return False
     return True
 
 
-cdef bint _read_float(Request request, int word, const char* why, long double* value) noexcept nogil:
-    if word and not parse_long_double(request.words[word], request.sizes[word], value):
-        request.refuse(why)
+cdef bint _read_float(Request request, int arg, const char* why, long double* value) noexcept nogil:
+    if arg and not parse_long_double(request.argv[arg], request.sizes[arg], value):
+        request.reply_error(why)
         return False
     return True
 
@@ -102,13 +102,13 @@ cdef bint _read_increment(Request request, Step* step) noexcept nogil:
     if not _read_float(request, step.more, b"ERR Increment is not a valid float", &step.number):
         return False
     if not is_finite(step.number):
-        request.refuse(b"ERR BYFLOAT increment cannot be Infinity")
+        request.reply_error(b"ERR BYFLOAT increment cannot be Infinity")
     return is_finite(step.number)
 
 
 cdef bint _are_bounds(Request request, bint are_in_order) noexcept nogil:
     if not are_in_order:
-        request.refuse(b"ERR LBOUND can't be greater than UBOUND")
+        request.reply_error(b"ERR LBOUND can't be greater than UBOUND")
     return are_in_order
 
 
@@ -151,23 +151,23 @@ cdef int _reply_float(Request request, long double value) noexcept nogil:
 cdef void _tell(Request request, Key* key, const char* text, size_t size, const Step* step, int64_t deadline_ms) noexcept nogil:
     """After the value is stored: sets the time to live, and propagates both."""
     cdef char[20] digits
-    cdef bint had_deadline = key.record[0] & TIMED != 0
+    cdef bint had_expiry = key.record[0] & TIMED != 0
     cdef bint keeps = not deadline_ms and step.ttl != PERSIST
     if deadline_ms:
         request.set_deadline(key, deadline_ms)
         request.changed(key, c"g", b"expire")
-    elif step.ttl == PERSIST and had_deadline:
+    elif step.ttl == PERSIST and had_expiry:
         request.set_deadline(key, 0)
         request.changed(key, c"g", b"persist")
-    request.retell(5 if deadline_ms else 4 if keeps else 3)
-    request.retell_word(b"SET", 3)
-    request.retell_word(key.name, key.size)
-    request.retell_word(text, size)
+    request.rewrite(5 if deadline_ms else 4 if keeps else 3)
+    request.rewrite_arg(b"SET", 3)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(text, size)
     if deadline_ms:
-        request.retell_word(b"PXAT", 4)
-        request.retell_word(digits, write_integer(digits, deadline_ms))
+        request.rewrite_arg(b"PXAT", 4)
+        request.rewrite_arg(digits, write_integer(digits, deadline_ms))
     elif keeps:
-        request.retell_word(b"KEEPTTL", 7)
+        request.rewrite_arg(b"KEEPTTL", 7)
 
 
 cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* deadline_ms) noexcept nogil:
@@ -177,7 +177,7 @@ cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* d
     if not deadline_ms[0] or not request.is_over(deadline_ms[0]):
         return True
     if key.record != NULL:
-        retell_lazy_removal(request, key, EXPIRED)
+        rewrite_lazy_removal(request, key, EXPIRED)
         request.remove(key)
     return False
 
@@ -186,9 +186,9 @@ cdef bint _read_expiry(Request request, const Step* step, int64_t* deadline_ms) 
     """Parses the deadline, 0 for none; False if the request is refused."""
     deadline_ms[0] = 0
     if step.only_new and step.ttl == NONE:
-        request.refuse(b"ERR ENX flag requires an expiration")
+        request.reply_error(b"ERR ENX flag requires an expiration")
         return False
-    return not step.amount or read_deadline(
+    return not step.amount or read_expiry(
         request, step.amount, step.ttl, b"ERR invalid expire time in 'increx' command", deadline_ms
     )
 
@@ -207,14 +207,14 @@ cdef int _increase_integer(Request request, const Step* step) noexcept nogil:
     ):
         return 0
     found = find_string(request, &key, 1, &text)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == FOUND and not parse_integer(text.start, text.size, &old):
-        return request.refuse(b"ERR value is not an integer or out of range")
+        return request.reply_error(b"ERR value is not an integer or out of range")
     new = old
     has_added = _add_integer(step.saturates, step.integer, lowest, highest, &new)
     if new > INT64_MAX + old if old < 0 else new < INT64_MIN + old:
-        return request.refuse(b"ERR applied increment would overflow")
+        return request.reply_error(b"ERR applied increment would overflow")
     if has_added and _has_time_left(request, &key, step, &deadline_ms):
         keep_integer(request, &key, new)
         request.changed(&key, c"$", b"incrby")
@@ -239,16 +239,16 @@ cdef int _increase_float(Request request, const Step* step) noexcept nogil:
     ):
         return 0
     found = find_string(request, &key, 1, &text)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == FOUND and not parse_long_double(text.start, text.size, &old):
-        return request.refuse(b"ERR value is not a valid float")
+        return request.reply_error(b"ERR value is not a valid float")
     if not is_finite(old):
-        return request.refuse(b"ERR value cannot be Infinity")
+        return request.reply_error(b"ERR value cannot be Infinity")
     new = old
     has_added = _add_float(step.saturates, step.number, lowest, highest, &new)
     if not is_finite(new - old):
-        return request.refuse(b"ERR applied increment would be Infinity")
+        return request.reply_error(b"ERR applied increment would be Infinity")
     if has_added and _has_time_left(request, &key, step, &deadline_ms):
         size = write_long_double(digits, new)
         keep_bytes(request, &key, digits, size)
@@ -267,7 +267,7 @@ cdef int increx(Request request) noexcept nogil:
 
 
 compiled(
-    whole(increx), b"INCREX",
+    engine_handler(increx), b"INCREX",
     "Adds to the number at a key within bounds, and sets or clears its time to live; returns the new value and what was added.",
     arity=-2, since="8.8.0", **COUNTS,
 )

@@ -27,9 +27,9 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy, memmove, memset
 
 from node.engine.buffer cimport Buffer, append, close, reserve
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.random cimport next_random
-from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request
+from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.strings.value cimport Text, edit_string, find_string, read_string
 
 from node.registry.keyspec import key as key_at, keys
@@ -94,16 +94,16 @@ cdef int _checked(Request request, int found, const Text* text) noexcept nogil:
     if text.size >= HEADER_BYTES and not memcmp(text.start, b"HYLL", 4):
         if text.start[ENCODING_AT] == SPARSE or (_is_dense(text) and text.size == DENSE_BYTES):
             return FOUND
-    request.refuse(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
-    return REFUSED
+    request.reply_error(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
+    return FAILED
 
 
-cdef int _read(Request request, Key* key, int word, Text* text) noexcept nogil:
-    return _checked(request, read_string(request, key, word, text), text)
+cdef int _read(Request request, Key* key, int arg, Text* text) noexcept nogil:
+    return _checked(request, read_string(request, key, arg, text), text)
 
 
-cdef int _find(Request request, Key* key, int word, Text* text) noexcept nogil:
-    return _checked(request, find_string(request, key, word, text), text)
+cdef int _find(Request request, Key* key, int arg, Text* text) noexcept nogil:
+    return _checked(request, find_string(request, key, arg, text), text)
 
 
 cdef void _pack(const unsigned char* ranks, char* data) noexcept nogil:
@@ -316,7 +316,7 @@ cdef inline uint64_t _mixed(uint64_t block) noexcept nogil:
     return (block ^ (block >> 47)) * MULTIPLIER
 
 
-cdef int _place(const char* text, size_t size, int* rank) noexcept nogil:
+cdef int _position(const char* text, size_t size, int* rank) noexcept nogil:
     """Register and rank of an element, by its MurmurHash64A."""
     cdef uint64_t hashed = <uint64_t> 0xADC83B19 ^ (size * MULTIPLIER), block, rest
     while size >= 8:
@@ -368,39 +368,39 @@ cdef int pfadd(Request request) noexcept nogil:
     cdef Buffer sparse
     cdef Cursor cursor
     cdef char* data = NULL
-    cdef int word = 2, index, rank, outcome
+    cdef int arg = 2, index, rank, outcome
     cdef int found = _find(request, &key, 1, &text)
     cdef bint has_changed = found == MISSING
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == FOUND and _is_dense(&text):
         data = edit_string(request, &key, DENSE_BYTES)
     else:
         memset(&sparse, 0, sizeof(sparse))
         append(&sparse, EMPTY if found == MISSING else text.start, EMPTY_BYTES if found == MISSING else text.size)
-        while word < request.count:
-            index = _place(request.words[word], request.sizes[word], &rank)
+        while arg < request.argc:
+            index = _position(request.argv[arg], request.sizes[arg], &rank)
             _rewind(&cursor)
             outcome = _raise_sparse(&sparse, index, rank, request.db.small.hyperloglog_bytes, &cursor)
             text.start, text.size = sparse.start, sparse.size
             if outcome == CORRUPTED or (outcome == TOO_LARGE and not _is_whole(&text)):
                 close(&sparse)
-                return request.refuse(NOT_WHOLE)
+                return request.reply_error(NOT_WHOLE)
             if outcome == TOO_LARGE:
                 break
             has_changed |= outcome == RAISED
-            word += 1
-        if word < request.count:
+            arg += 1
+        if arg < request.argc:
             data = edit_string(request, &key, DENSE_BYTES)
             _make_dense(data, text.start, &text)
         elif has_changed:
             data = edit_string(request, &key, sparse.size)
             memcpy(data, sparse.start, sparse.size)
         close(&sparse)
-    while word < request.count:
-        index = _place(request.words[word], request.sizes[word], &rank)
+    while arg < request.argc:
+        index = _position(request.argv[arg], request.sizes[arg], &rank)
         has_changed |= _raise_dense(data, index, rank)
-        word += 1
+        arg += 1
     if has_changed:
         data[STALE_AT] |= <char> STALE
         request.changed(&key, c"$", b"pfadd")
@@ -495,14 +495,14 @@ cdef int pfcount(Request request) noexcept nogil:
     cdef int64_t count
     cdef int found
     cdef char* data
-    if request.count > 2:
+    if request.argc > 2:
         if _unite(request, 1, &united):
             if united.is_dense:
                 shoal_unpack(<const unsigned char*> united.dense + HEADER_BYTES, united.ranks)
             request.reply_integer(_estimate_all(united.ranks))
         return 0
     found = _read(request, &key, 1, &text)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == MISSING:
         return request.reply_integer(0)
@@ -510,8 +510,8 @@ cdef int pfcount(Request request) noexcept nogil:
         memcpy(&count, text.start + ESTIMATE_AT, 8)
         return request.reply_integer(count)
     if not _count(&text, &count):
-        return request.refuse(NOT_WHOLE)
-    if request.obeys or request.is_over(request.now_ms):  # a replica caches only when its primary does
+        return request.reply_error(NOT_WHOLE)
+    if request.from_primary or request.is_over(request.now_ms):  # a replica caches only when its primary does
         data = edit_string(request, &key, text.size)
         memcpy(data + ESTIMATE_AT, &count, 8)
         request.changed(&key, c"$", b"")
@@ -527,8 +527,8 @@ cdef struct United:  # the maximum of each register over several strings
     unsigned char[REGISTERS] ranks  # the registers otherwise, one byte each
 
 
-cdef bint _unite(Request request, int word, United* united) noexcept nogil:
-    """Merges the registers of all keys from argument `word` on; False if the request is refused."""
+cdef bint _unite(Request request, int arg, United* united) noexcept nogil:
+    """Merges the registers of all keys from argument `arg` on; False if the request is refused."""
     cdef Key key
     cdef Text text
     cdef Buffer dense, sparse
@@ -536,9 +536,9 @@ cdef bint _unite(Request request, int word, United* united) noexcept nogil:
     cdef int found
     memset(&dense, 0, sizeof(dense))
     memset(&sparse, 0, sizeof(sparse))
-    for word in range(word, request.count):
-        found = _read(request, &key, word, &text)
-        is_refused = found == REFUSED
+    for arg in range(arg, request.argc):
+        found = _read(request, &key, arg, &text)
+        is_refused = found == FAILED
         if is_refused:
             break
         if found == FOUND and _is_dense(&text):
@@ -550,7 +550,7 @@ cdef bint _unite(Request request, int word, United* united) noexcept nogil:
         united.is_dense = dense.size != 0
         _unite_dense(united, <const unsigned char**> dense.start, dense.size // sizeof(text.start))
         if not _unite_sparse(united, <const Text*> sparse.start, sparse.size // sizeof(text)):
-            request.refuse(NOT_WHOLE)
+            request.reply_error(NOT_WHOLE)
             is_refused = True
     close(&dense)
     close(&sparse)
@@ -643,20 +643,20 @@ cdef int pfdebug(Request request) noexcept nogil:
     cdef unsigned char[REGISTERS] ranks
     cdef char* data
     cdef int found = _find(request, &key, 2, &text), nth
-    cdef bint is_dense, wants_registers = request.is_word(1, b"getreg")
-    if found == REFUSED:
+    cdef bint is_dense, wants_registers = request.arg_is(1, b"getreg")
+    if found == FAILED:
         return 0
     if found == MISSING:
-        return request.refuse(b"ERR The specified key does not exist")
+        return request.reply_error(b"ERR The specified key does not exist")
     is_dense = _is_dense(&text)
-    if request.is_word(1, b"encoding"):
+    if request.arg_is(1, b"encoding"):
         return request.reply(b"+dense\r\n", 8) if is_dense else request.reply(b"+sparse\r\n", 9)
-    if request.is_word(1, b"decode"):
-        return request.refuse(b"ERR HLL encoding is not sparse") if is_dense else _reply_runs(request, &text)
-    if not wants_registers and not request.is_word(1, b"todense"):
-        return request.refuse_word(b"ERR Unknown PFDEBUG subcommand '", 1, b"'")
+    if request.arg_is(1, b"decode"):
+        return request.reply_error(b"ERR HLL encoding is not sparse") if is_dense else _reply_runs(request, &text)
+    if not wants_registers and not request.arg_is(1, b"todense"):
+        return request.reply_error_with_arg(b"ERR Unknown PFDEBUG subcommand '", 1, b"'")
     if not _unpack(&text, ranks):
-        return request.refuse(NOT_WHOLE)
+        return request.reply_error(NOT_WHOLE)
     if not is_dense:
         data = edit_string(request, &key, DENSE_BYTES)
         _pack(ranks, data)
@@ -676,7 +676,7 @@ cdef int _reply_runs(Request request, const Text* text) noexcept nogil:
     cdef Runs runs
     cdef char* out
     if not _is_whole(text):
-        return request.refuse(NOT_WHOLE)
+        return request.reply_error(NOT_WHOLE)
     memset(&told, 0, sizeof(told))
     _open_runs(&runs, text)
     while _next_run(&runs):
@@ -707,13 +707,13 @@ cdef int pfselftest(Request request) noexcept nogil:
     text.start, text.size = dense, DENSE_BYTES
     _unpack(&text, others)
     if memcmp(ranks, others, REGISTERS):
-        return request.refuse(b"TESTFAILED Registers do not keep their values")
+        return request.reply_error(b"TESTFAILED Registers do not keep their values")
     memset(dense, 0, DENSE_BYTES)
     memset(&sparse, 0, sizeof(sparse))
     append(&sparse, EMPTY, EMPTY_BYTES)
     for nth in range(1, 10001):
         element = next_random(&request.random)
-        index = _place(<const char*> &element, 8, &rank)
+        index = _position(<const char*> &element, 8, &rank)
         _raise_dense(dense, index, rank)
         if rank <= SPARSE_RANK_MAX:
             _rewind(&cursor)
@@ -725,9 +725,9 @@ cdef int pfselftest(Request request) noexcept nogil:
         _unpack(&text, ranks)
         text.start, text.size = sparse.start, sparse.size
         if not _unpack(&text, others) or memcmp(ranks, others, REGISTERS):
-            request.refuse(b"TESTFAILED dense/sparse disagree")
+            request.reply_error(b"TESTFAILED dense/sparse disagree")
         elif fabs(<double> (_estimate_all(ranks) - nth)) > max(1.0, 0.05 * nth):  # six standard errors
-            request.refuse(b"TESTFAILED Too big error")
+            request.reply_error(b"TESTFAILED Too big error")
     close(&sparse)
     return request.reply(b"+OK\r\n", 5)
 
@@ -735,12 +735,12 @@ cdef int pfselftest(Request request) noexcept nogil:
 OF_HYPERLOGLOGS = {"group": "hyperloglog", "categories": ["hyperloglog"], "since": "2.8.9"}
 
 compiled(
-    whole(pfadd), b"PFADD", "Adds elements to a HyperLogLog; returns whether its estimate may have changed.",
+    engine_handler(pfadd), b"PFADD", "Adds elements to a HyperLogLog; returns whether its estimate may have changed.",
     arity=-2, flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | INSERT)], complexity="O(N), N: elements",
     **OF_HYPERLOGLOGS,
 )
 compiled(
-    whole(pfcount), b"PFCOUNT",
+    engine_handler(pfcount), b"PFCOUNT",
     "Estimates how many distinct elements were added to a HyperLogLog, or to the union of several.",
     arity=-2, flags=READONLY | MAY_REPLICATE,
     keys=[keys(1, RW | ACCESS, notes="RW because it may change the internal representation of the key, and propagate to replicas")],
@@ -748,16 +748,16 @@ compiled(
     **OF_HYPERLOGLOGS,
 )
 compiled(
-    whole(pfmerge), b"PFMERGE", "Merges several HyperLogLogs into a destination key, which is created if needed.",
+    engine_handler(pfmerge), b"PFMERGE", "Merges several HyperLogLogs into a destination key, which is created if needed.",
     arity=-2, flags=WRITE | DENYOOM, keys=[key_at(1, RW | ACCESS | INSERT), keys(2, RO | ACCESS)],
     complexity="O(N), N: keys", **OF_HYPERLOGLOGS,
 )
 compiled(
-    whole(pfdebug), b"PFDEBUG", "Returns the registers or the encoding of a HyperLogLog, or converts it to the dense encoding.",
+    engine_handler(pfdebug), b"PFDEBUG", "Returns the registers or the encoding of a HyperLogLog, or converts it to the dense encoding.",
     arity=3, flags=WRITE | DENYOOM | ADMIN, keys=[key_at(2, RW | ACCESS)], complexity="N/A", **OF_HYPERLOGLOGS,
 )
 compiled(
-    whole(pfselftest), b"PFSELFTEST",
+    engine_handler(pfselftest), b"PFSELFTEST",
     "Tests HyperLogLogs: registers keep their values, both encodings agree, and estimates are accurate enough.",
     arity=1, flags=ADMIN, keys=[], complexity="N/A", **OF_HYPERLOGLOGS,
 )

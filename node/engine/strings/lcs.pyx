@@ -15,7 +15,7 @@ Source: the LCS page; H. Hyyrö, "Bit-parallel LCS-length computation revisited"
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.memory cimport allocate, free, resized
 from node.engine.request cimport Key, Request
 from node.engine.strings.value cimport Text, longest_string, string_at
@@ -47,31 +47,31 @@ cdef struct Run:  # a substring that both strings share
 
 cdef struct Runs:  # in reverse order
     Run* runs
-    size_t count, room
+    size_t count, capacity
 
 
 # The table
 
 
-cdef inline size_t _words(const Text* b) noexcept nogil:
+cdef inline size_t _args(const Text* b) noexcept nogil:
     """The number of 64-bit words in a row. A bit is 0 where the length grows."""
     return b.size // BITS + 1
 
 
 cdef uint64_t* _masks(const Text* b) noexcept nogil:
     """For each byte value, a bit mask of the columns that hold it."""
-    cdef size_t at, words = _words(b)
-    cdef uint64_t* masks = <uint64_t*> allocate(256 * words * 8)
-    memset(masks, 0, 256 * words * 8)
+    cdef size_t at, argv = _args(b)
+    cdef uint64_t* masks = <uint64_t*> allocate(256 * argv * 8)
+    memset(masks, 0, 256 * argv * 8)
     for at in range(b.size):
-        masks[<unsigned char> b.start[at] * words + at // BITS] |= <uint64_t> 1 << at % BITS
+        masks[<unsigned char> b.start[at] * argv + at // BITS] |= <uint64_t> 1 << at % BITS
     return masks
 
 
-cdef void _next_row(const uint64_t* row, const uint64_t* mask, uint64_t* to, size_t words) noexcept nogil:
+cdef void _next_row(const uint64_t* row, const uint64_t* mask, uint64_t* to, size_t argv) noexcept nogil:
     cdef uint64_t before, shared, sum, carry = 0
     cdef size_t at
-    for at in range(words):
+    for at in range(argv):
         before, shared = row[at], row[at] & mask[at]
         sum = before + shared
         to[at] = sum + carry | before & ~mask[at]
@@ -79,14 +79,14 @@ cdef void _next_row(const uint64_t* row, const uint64_t* mask, uint64_t* to, siz
 
 
 cdef int64_t _length(const Text* a, const Text* b) noexcept nogil:
-    cdef size_t at, words = _words(b)
+    cdef size_t at, argv = _args(b)
     cdef uint64_t* masks = _masks(b)
-    cdef uint64_t* row = <uint64_t*> allocate(words * 8)
+    cdef uint64_t* row = <uint64_t*> allocate(argv * 8)
     cdef int64_t length = 0
-    memset(row, 0xFF, words * 8)
+    memset(row, 0xFF, argv * 8)
     for at in range(a.size):
-        _next_row(row, masks + <unsigned char> a.start[at] * words, row, words)
-    for at in range(words):
+        _next_row(row, masks + <unsigned char> a.start[at] * argv, row, argv)
+    for at in range(argv):
         length += count_ones(~row[at])
     free(row)
     free(masks)
@@ -99,27 +99,27 @@ cdef void _add(Runs* found, size_t a, size_t b) noexcept nogil:
     if last != NULL and last.a == a + 1 and last.b == b + 1:
         last.a, last.b, last.size = a, b, last.size + 1
         return
-    if found.count == found.room:
-        found.room = 2 * found.room + 16
-        found.runs = <Run*> resized(found.runs, found.room * sizeof(Run))
+    if found.count == found.capacity:
+        found.capacity = 2 * found.capacity + 16
+        found.runs = <Run*> resized(found.runs, found.capacity * sizeof(Run))
     found.runs[found.count].a, found.runs[found.count].b, found.runs[found.count].size = a, b, 1
     found.count += 1
 
 
 cdef void _find(const Text* a, const Text* b, Runs* found) noexcept nogil:
-    cdef size_t i, j = b.size, words = _words(b)
+    cdef size_t i, j = b.size, argv = _args(b)
     cdef uint64_t* masks = _masks(b)
-    cdef uint64_t* rows = <uint64_t*> allocate((a.size + 1) * words * 8)
-    memset(rows, 0xFF, words * 8)
+    cdef uint64_t* rows = <uint64_t*> allocate((a.size + 1) * argv * 8)
+    memset(rows, 0xFF, argv * 8)
     for i in range(a.size):
-        _next_row(rows + i * words, masks + <unsigned char> a.start[i] * words, rows + (i + 1) * words, words)
+        _next_row(rows + i * argv, masks + <unsigned char> a.start[i] * argv, rows + (i + 1) * argv, argv)
     i = a.size
     while i and j:
         if a.start[i - 1] == b.start[j - 1]:
             i -= 1
             j -= 1
             _add(found, i, j)
-        elif rows[i * words + (j - 1) // BITS] >> (j - 1) % BITS & 1:
+        elif rows[i * argv + (j - 1) // BITS] >> (j - 1) % BITS & 1:
             j -= 1
         else:
             i -= 1
@@ -132,37 +132,37 @@ cdef void _find(const Text* a, const Text* b, Runs* found) noexcept nogil:
 
 cdef bint _options(Request request, Asked* asked) noexcept nogil:
     """Parses the options; False if the request is refused."""
-    cdef int word = 3
+    cdef int arg = 3
     asked.length = asked.places = asked.lengths = False
     asked.shortest = 0
-    while word < request.count:
-        if request.is_word(word, b"len"):
+    while arg < request.argc:
+        if request.arg_is(arg, b"len"):
             asked.length = True
-        elif request.is_word(word, b"idx"):
+        elif request.arg_is(arg, b"idx"):
             asked.places = True
-        elif request.is_word(word, b"withmatchlen"):
+        elif request.arg_is(arg, b"withmatchlen"):
             asked.lengths = True
-        elif request.is_word(word, b"minmatchlen") and word + 1 < request.count:
-            word += 1
-            if not request.integer(word, &asked.shortest):
+        elif request.arg_is(arg, b"minmatchlen") and arg + 1 < request.argc:
+            arg += 1
+            if not request.integer(arg, &asked.shortest):
                 return False
         else:
-            request.refuse_syntax()
+            request.reply_syntax_error()
             return False
-        word += 1
+        arg += 1
     if asked.length and asked.places:
-        request.refuse(b"ERR If you want both the length and indexes, please just use IDX.")
+        request.reply_error(b"ERR If you want both the length and indexes, please just use IDX.")
         return False
     return True
 
 
-cdef bint _string(Request request, int word, Text* text) noexcept nogil:
+cdef bint _string(Request request, int arg, Text* text) noexcept nogil:
     """Reads a key's string, which is empty if the key is missing; False if the request is refused."""
     cdef Key key
     text.start, text.size = b"", 0
-    if not request.read(&key, word) or string_at(key.record, text):
+    if not request.read(&key, arg) or string_at(key.record, text):
         return True
-    request.refuse(b"ERR The specified keys must contain string values")
+    request.reply_error(b"ERR The specified keys must contain string values")
     return False
 
 
@@ -172,7 +172,7 @@ cdef void _reply_ends(Request request, size_t start, size_t size) noexcept nogil
     request.reply_integer(start + size - 1)
 
 
-cdef int _reply_places(Request request, const Runs* found, const Asked* asked) noexcept nogil:
+cdef int _reply_positions(Request request, const Runs* found, const Asked* asked) noexcept nogil:
     cdef size_t begin
     cdef int64_t count = 0, total = 0
     request.reply_length(c"*" if request.version == 2 else c"%", 4 if request.version == 2 else 2)
@@ -210,17 +210,17 @@ cdef int lcs(Request request) noexcept nogil:
     if not _string(request, 1, &a) or not _string(request, 2, &b) or not _options(request, &asked):
         return 0
     if a.size >= LONGEST or b.size >= LONGEST:
-        return request.refuse(b"ERR String too long for LCS")
+        return request.reply_error(b"ERR String too long for LCS")
     if <int64_t> ((a.size + 1) * (b.size + 1)) > longest_string(request) // CELL_BYTES:
-        return request.refuse(b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
-    if not request.has_memory((256 + (1 if asked.length else a.size + 1)) * _words(&b) * 8):
+        return request.reply_error(b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+    if not request.has_memory((256 + (1 if asked.length else a.size + 1)) * _args(&b) * 8):
         return 0
     if asked.length:
         return request.reply_integer(_length(&a, &b))
-    found.runs, found.count, found.room = NULL, 0, 0
+    found.runs, found.count, found.capacity = NULL, 0, 0
     _find(&a, &b, &found)
     if asked.places:
-        _reply_places(request, &found, &asked)
+        _reply_positions(request, &found, &asked)
     else:
         _reply_string(request, &a, &found)
     free(found.runs)
@@ -228,7 +228,7 @@ cdef int lcs(Request request) noexcept nogil:
 
 
 compiled(
-    whole(lcs), b"LCS", "Returns the longest common subsequence of two strings, its length, or the positions of its matches.",
+    engine_handler(lcs), b"LCS", "Returns the longest common subsequence of two strings, its length, or the positions of its matches.",
     arity=-3, group="string", since="7.0.0", flags=READONLY, keys=[keys(1, RO | ACCESS, last=1)],
     complexity="O(N*M), N, M: bytes of the strings", categories=["string"],
 )

@@ -13,7 +13,7 @@ from libc.string cimport memcmp
 
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport INTEGER, KIND, STRING, STRING_BYTES_MAX, TIMED
-from node.engine.request cimport REFUSED
+from node.engine.request cimport FAILED
 from node.engine.strings.value cimport keep_bytes, keep_integer, put_string
 
 cdef enum:
@@ -25,32 +25,32 @@ cdef object _xxh3 = None
 # Times to live
 
 
-cdef bint read_deadline(Request request, int word, int unit, const char* why, int64_t* deadline_ms) noexcept nogil:
-    """Converts the time in argument `word` to a deadline; False if refused (with `why` if out of range)."""
+cdef bint read_expiry(Request request, int arg, int unit, const char* why, int64_t* deadline_ms) noexcept nogil:
+    """Converts the time in argument `arg` to a deadline; False if refused (with `why` if out of range)."""
     cdef int64_t amount, unit_ms = 1000 if unit == EX or unit == EXAT else 1
     cdef int64_t now_ms = request.now_ms if unit == EX or unit == PX else 0
-    if not request.integer(word, &amount):
+    if not request.integer(arg, &amount):
         return False
     if amount <= 0 or amount > (INT64_MAX - now_ms) // unit_ms:
-        request.refuse(why)
+        request.reply_error(why)
         return False
     deadline_ms[0] = amount * unit_ms + now_ms
     return True
 
 
-cdef bint _store_in_place(Request request, Key* key, int word) noexcept nogil:
+cdef bint _store_in_position(Request request, Key* key, int arg) noexcept nogil:
     """Overwrites a short string that has a deadline, and keeps the deadline: changing it is cheaper than
     removing it and adding another. False for cases that need the full `store_string`.
     """
     cdef int64_t number
     if key.record == NULL or not key.record[0] & TIMED or key.record[0] & KIND not in (STRING, INTEGER):
         return False
-    if request.sizes[word] > STRING_BYTES_MAX or request.noted or request.notes_replaced:
+    if request.sizes[arg] > STRING_BYTES_MAX or request.noted or request.notes_replaced:
         return False
-    if parse_integer(request.words[word], request.sizes[word], &number):
+    if parse_integer(request.argv[arg], request.sizes[arg], &number):
         keep_integer(request, key, number)
     else:
-        keep_bytes(request, key, request.words[word], request.sizes[word])
+        keep_bytes(request, key, request.argv[arg], request.sizes[arg])
     request.changed(key, c"$", b"set")
     return True
 
@@ -58,16 +58,16 @@ cdef bint _store_in_place(Request request, Key* key, int word) noexcept nogil:
 cdef void store_expiring(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil:
     """Sets a key to argument `value` with a deadline, and propagates both as one SET."""
     cdef char[20] text
-    if not _store_in_place(request, key, value):
+    if not _store_in_position(request, key, value):
         store_string(request, key, value)
     request.set_deadline(key, deadline_ms)
     request.changed(key, c"g", b"expire")
-    request.retell(5)
-    request.retell_word(b"SET", 3)
-    request.retell_word(key.name, key.size)
-    request.retell_word(request.words[value], request.sizes[value])
-    request.retell_word(b"PXAT", 4)
-    request.retell_word(text, write_integer(text, deadline_ms))
+    request.rewrite(5)
+    request.rewrite_arg(b"SET", 3)
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(request.argv[value], request.sizes[value])
+    request.rewrite_arg(b"PXAT", 4)
+    request.rewrite_arg(text, write_integer(text, deadline_ms))
 
 
 # Conditions
@@ -81,15 +81,15 @@ cdef uint64_t _digest(const Text* text) noexcept with gil:
     return _xxh3(PyBytes_FromStringAndSize(text.start, text.size))
 
 
-cdef bint _read_digest(Request request, int word, uint64_t* digest) noexcept nogil:
+cdef bint _read_digest(Request request, int arg, uint64_t* digest) noexcept nogil:
     """Parses a digest; False if it is not hexadecimal and so cannot match. A wrong length is refused."""
     cdef int at, digit
-    if request.sizes[word] != DIGEST_DIGITS:
-        request.refuse(b"ERR must be exactly 16 hexadecimal characters")
+    if request.sizes[arg] != DIGEST_DIGITS:
+        request.reply_error(b"ERR must be exactly 16 hexadecimal characters")
         return False
     digest[0] = 0
     for at in range(DIGEST_DIGITS):
-        digit = request.words[word][at]
+        digit = request.argv[arg][at]
         if c"a" <= digit | 0x20 <= c"f":
             digit = (digit | 0x20) - c"a" + 10
         elif c"0" <= digit <= c"9":
@@ -117,10 +117,10 @@ cdef int is_met(Request request, int condition, int compared, const Text* text) 
     if text == NULL:
         return condition == IFNE or condition == IFDNE
     if condition == IFEQ or condition == IFNE:
-        is_equal = text.size == request.sizes[compared] and memcmp(text.start, request.words[compared], text.size) == 0
+        is_equal = text.size == request.sizes[compared] and memcmp(text.start, request.argv[compared], text.size) == 0
         return is_equal == (condition == IFEQ)
     is_equal = _read_digest(request, compared, &digest) and digest == _digest(text)
-    return REFUSED if request.refusal.size else is_equal == (condition == IFDEQ)
+    return FAILED if request.error.size else is_equal == (condition == IFDEQ)
 
 
 # Parsing options
@@ -128,78 +128,78 @@ cdef int is_met(Request request, int condition, int compared, const Text* text) 
 
 cdef int comparison(Request request, int at) noexcept nogil:
     """The comparison (IFEQ, IFNE, IFDEQ, IFDNE) named by argument `at`, or NONE."""
-    if request.is_word(at, b"ifeq"):
+    if request.arg_is(at, b"ifeq"):
         return IFEQ
-    if request.is_word(at, b"ifne"):
+    if request.arg_is(at, b"ifne"):
         return IFNE
-    if request.is_word(at, b"ifdeq"):
+    if request.arg_is(at, b"ifdeq"):
         return IFDEQ
-    return IFDNE if request.is_word(at, b"ifdne") else NONE
+    return IFDNE if request.arg_is(at, b"ifdne") else NONE
 
 
-cdef int _word(Request request, int at) noexcept nogil:
+cdef int _arg(Request request, int at) noexcept nogil:
     """The TTL option or condition named by argument `at`, or NONE."""
     if request.sizes[at] == 2:
-        if request.is_word(at, b"ex"):
+        if request.arg_is(at, b"ex"):
             return EX
-        if request.is_word(at, b"px"):
+        if request.arg_is(at, b"px"):
             return PX
-        if request.is_word(at, b"nx"):
+        if request.arg_is(at, b"nx"):
             return NX
-        return XX if request.is_word(at, b"xx") else NONE
-    if request.is_word(at, b"exat"):
+        return XX if request.arg_is(at, b"xx") else NONE
+    if request.arg_is(at, b"exat"):
         return EXAT
-    if request.is_word(at, b"pxat"):
+    if request.arg_is(at, b"pxat"):
         return PXAT
-    if request.is_word(at, b"keepttl"):
+    if request.arg_is(at, b"keepttl"):
         return KEEPTTL
-    return PERSIST if request.is_word(at, b"persist") else comparison(request, at)
+    return PERSIST if request.arg_is(at, b"persist") else comparison(request, at)
 
 
-cdef int expiry_word(Request request, int at) noexcept nogil:
+cdef int expiry_arg(Request request, int at) noexcept nogil:
     """The TTL option, including PERSIST, named by argument `at`, or NONE."""
-    cdef int word = _word(request, at)
-    return word if word < NX and word != KEEPTTL else NONE
+    cdef int arg = _arg(request, at)
+    return arg if arg < NX and arg != KEEPTTL else NONE
 
 
 cdef bint read_options(Request request, int at, bint of_set, Options* options) noexcept nogil:
     """Parses the options from argument `at` on; False if the request is refused."""
-    cdef int word
+    cdef int arg
     options.ttl = options.condition = NONE
     options.amount = options.compared = 0
     options.get = False
-    while at < request.count:
-        word = _word(request, at)
-        if word >= NX:
-            if not of_set or (options.condition != NONE and (options.condition != word or options.compared)):
+    while at < request.argc:
+        arg = _arg(request, at)
+        if arg >= NX:
+            if not of_set or (options.condition != NONE and (options.condition != arg or options.compared)):
                 break
-            options.condition = word
-            if word >= IFEQ:
+            options.condition = arg
+            if arg >= IFEQ:
                 at += 1
-                if at == request.count:
+                if at == request.argc:
                     break
                 options.compared = at
-        elif word == NONE:
-            if not of_set or not request.is_word(at, b"get"):
+        elif arg == NONE:
+            if not of_set or not request.arg_is(at, b"get"):
                 break
             options.get = True
         else:
-            if (options.ttl != NONE and options.ttl != word) or word == (PERSIST if of_set else KEEPTTL):
+            if (options.ttl != NONE and options.ttl != arg) or arg == (PERSIST if of_set else KEEPTTL):
                 break
-            options.ttl = word
-            if word != KEEPTTL and word != PERSIST:
+            options.ttl = arg
+            if arg != KEEPTTL and arg != PERSIST:
                 at += 1
-                if at == request.count:
+                if at == request.argc:
                     break
                 options.amount = at
         at += 1
     else:
         return True
-    request.refuse_syntax()
+    request.reply_syntax_error()
     return False
 
 
-cdef void store_string(Request request, Key* key, int word) noexcept nogil:
-    """SET without options: stores argument `word`."""
-    put_string(request, key, request.words[word], request.sizes[word])
+cdef void store_string(Request request, Key* key, int arg) noexcept nogil:
+    """SET without options: stores argument `arg`."""
+    put_string(request, key, request.argv[arg], request.sizes[arg])
     request.changed(key, c"$", b"set")

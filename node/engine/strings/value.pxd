@@ -13,8 +13,8 @@ cdef struct Text:
 
 cdef bint is_string(const char* record) noexcept nogil
 cdef bint string_at(const char* record, Text* text) noexcept nogil
-cdef int read_string(Request request, Key* key, int word, Text* text) noexcept nogil
-cdef int find_string(Request request, Key* key, int word, Text* text) noexcept nogil
+cdef int read_string(Request request, Key* key, int arg, Text* text) noexcept nogil
+cdef int find_string(Request request, Key* key, int arg, Text* text) noexcept nogil
 cdef int64_t longest_string(Request request) noexcept nogil
 cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil
 

@@ -12,7 +12,7 @@ from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport (
     EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, changed_record, integer_of, stretched_record, value_bytes, value_of,
 )
-from node.engine.request cimport FOUND, MISSING, REFUSED
+from node.engine.request cimport FOUND, MISSING, FAILED
 from node.engine.strings.big cimport SPARE_SHARE, big_string, is_big_string, new_string, resize_string
 from node.engine.table cimport put_back, replace
 
@@ -45,29 +45,29 @@ cdef int _look_at(Request request, Key* key, bint is_there, Text* text) noexcept
         return MISSING
     if string_at(key.record, text):
         return FOUND
-    request.refuse_type()
-    return REFUSED
+    request.reply_wrong_type()
+    return FAILED
 
 
-cdef int read_string(Request request, Key* key, int word, Text* text) noexcept nogil:
-    """Reads the string at the key in argument `word`: FOUND, MISSING (empty), or REFUSED for another type."""
-    return _look_at(request, key, request.read(key, word), text)
+cdef int read_string(Request request, Key* key, int arg, Text* text) noexcept nogil:
+    """Reads the string at the key in argument `arg`: FOUND, MISSING (empty), or REFUSED for another type."""
+    return _look_at(request, key, request.read(key, arg), text)
 
 
-cdef int find_string(Request request, Key* key, int word, Text* text) noexcept nogil:
+cdef int find_string(Request request, Key* key, int arg, Text* text) noexcept nogil:
     """Like `read_string`, for write commands: counts neither a hit nor a miss."""
-    return _look_at(request, key, request.find(key, word), text)
+    return _look_at(request, key, request.find(key, arg), text)
 
 
 cdef int64_t longest_string(Request request) noexcept nogil:
     """The maximum length of a string. What the primary has accepted is never refused."""
-    return INT64_MAX if request.obeys else request.db.small.string_bytes
+    return INT64_MAX if request.from_primary else request.db.small.string_bytes
 
 
 cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil:
     """Whether there is memory to edit the key's string to `size` bytes; False if the request is refused."""
-    cdef size_t room = big_string(key.record).room if key.record != NULL and is_big_string(key.record) else 0
-    return size <= room or request.has_memory(size + size // SPARE_SHARE - room)
+    cdef size_t capacity = big_string(key.record).capacity if key.record != NULL and is_big_string(key.record) else 0
+    return size <= capacity or request.has_memory(size + size // SPARE_SHARE - capacity)
 
 
 # Storing

@@ -13,16 +13,16 @@ cdef struct Given:  # a vector parsed from a request
     uint32_t reduced  # the target dimensions of REDUCE; 0 without REDUCE
 
 
-cdef int read_vector_set(Request request, Key* key, int word) noexcept nogil
-cdef int find_vector_set(Request request, Key* key, int word) noexcept nogil
+cdef int read_vector_set(Request request, Key* key, int arg) noexcept nogil
+cdef int find_vector_set(Request request, Key* key, int arg) noexcept nogil
 
-cdef int read_given(Request request, int word, Given* given, bint may_reduce) noexcept nogil
-cdef int refuse_dimensions(Request request, const char* what, uint32_t given, const char* who, uint32_t wanted) noexcept nogil
+cdef int read_given(Request request, int arg, Given* given, bint may_reduce) noexcept nogil
+cdef int reject_dimensions(Request request, const char* what, uint32_t given, const char* who, uint32_t wanted) noexcept nogil
 cdef bint fits(Request request, const VectorSet* set, Given* given, bint may_be_reduced) noexcept nogil
 cdef float make_point(const VectorSet* set, Given* given, Point* point) noexcept nogil
 cdef void close_given(Given* given) noexcept nogil
 
-cdef int refuse_arity(Request request) noexcept nogil
+cdef int reject_arity(Request request) noexcept nogil
 cdef int reply_yes(Request request, bint is_so) noexcept nogil
 cdef int reply_simple(Request request, const char* text) noexcept nogil
 

@@ -19,22 +19,22 @@ cdef enum:
 # Keys
 
 
-cdef int read_vector_set(Request request, Key* key, int word) noexcept nogil:
-    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
-    request.read(key, word)
+cdef int read_vector_set(Request request, Key* key, int arg) noexcept nogil:
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    request.read(key, arg)
     return of_type(request, key, is_vector_set)
 
 
-cdef int find_vector_set(Request request, Key* key, int word) noexcept nogil:
+cdef int find_vector_set(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_vector_set`, but for writing: counts neither a hit nor a miss."""
-    request.find(key, word)
+    request.find(key, arg)
     return of_type(request, key, is_vector_set)
 
 
 # Vectors
 
 
-cdef int read_given(Request request, int word, Given* given, bint may_reduce) noexcept nogil:
+cdef int read_given(Request request, int arg, Given* given, bint may_reduce) noexcept nogil:
     """Parses `FP32 bytes` or `VALUES count number …`, after an optional `REDUCE dimensions` if `may_reduce`.
 
     Returns the index of the next argument, or 0 if the request is refused. Call `close_given` in either case.
@@ -43,36 +43,36 @@ cdef int read_given(Request request, int word, Given* given, bint may_reduce) no
     cdef double component
     cdef uint32_t at
     given.vector, given.reduced = NULL, 0
-    if may_reduce and word + 2 < request.count and request.is_word(word, b"reduce"):
-        if not parse_integer(request.words[word + 1], request.sizes[word + 1], &number) or not 0 < number <= DIMENSIONS_MAX:
-            return request.refuse(b"ERR invalid vector specification")
+    if may_reduce and arg + 2 < request.argc and request.arg_is(arg, b"reduce"):
+        if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &number) or not 0 < number <= DIMENSIONS_MAX:
+            return request.reply_error(b"ERR invalid vector specification")
         given.reduced = <uint32_t> number
-        word += 2
-    if word + 1 < request.count and request.is_word(word, b"fp32"):
-        number = request.sizes[word + 1]
+        arg += 2
+    if arg + 1 < request.argc and request.arg_is(arg, b"fp32"):
+        number = request.sizes[arg + 1]
         if number % 4 == 0 and max(<uint32_t> 1, given.reduced) <= number // 4 <= DIMENSIONS_MAX:
             given.dimensions, given.vector = <uint32_t> (number // 4), <float*> allocate(number)
-            memcpy(given.vector, request.words[word + 1], number)
-            return word + 2
-    elif word + 1 < request.count and request.is_word(word, b"values"):
+            memcpy(given.vector, request.argv[arg + 1], number)
+            return arg + 2
+    elif arg + 1 < request.argc and request.arg_is(arg, b"values"):
         if (
-            parse_integer(request.words[word + 1], request.sizes[word + 1], &number)
-            and max(<uint32_t> 1, given.reduced) <= number <= min(DIMENSIONS_MAX, request.count - word - 2)
+            parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &number)
+            and max(<uint32_t> 1, given.reduced) <= number <= min(DIMENSIONS_MAX, request.argc - arg - 2)
         ):
-            word += 2
+            arg += 2
             given.dimensions, given.vector = <uint32_t> number, <float*> allocate(number * sizeof(float))
             for at in range(given.dimensions):
-                if not parse_double(request.words[word + at], request.sizes[word + at], &component):
-                    return request.refuse(b"ERR invalid vector specification")
+                if not parse_double(request.argv[arg + at], request.sizes[arg + at], &component):
+                    return request.reply_error(b"ERR invalid vector specification")
                 given.vector[at] = <float> component
-            return word + given.dimensions
-    return request.refuse(b"ERR invalid vector specification")
+            return arg + given.dimensions
+    return request.reply_error(b"ERR invalid vector specification")
 
 
-cdef int refuse_dimensions(Request request, const char* what, uint32_t given, const char* who, uint32_t wanted) noexcept nogil:
+cdef int reject_dimensions(Request request, const char* what, uint32_t given, const char* who, uint32_t wanted) noexcept nogil:
     cdef char[MESSAGE_BYTES] why
     snprintf(why, MESSAGE_BYTES, "ERR %s - got %u but %s %u", what, given, who, wanted)
-    return request.refuse(why)
+    return request.reply_error(why)
 
 
 cdef bint fits(Request request, const VectorSet* set, Given* given, bint may_be_reduced) noexcept nogil:
@@ -87,11 +87,11 @@ cdef bint fits(Request request, const VectorSet* set, Given* given, bint may_be_
     if given.dimensions == set.graph.dimensions and (may_be_reduced or not set.given_dimensions):
         return True
     if set.given_dimensions:
-        refuse_dimensions(
+        reject_dimensions(
             request, b"Input dimension mismatch for projection", given.dimensions, b"projection expects", set.given_dimensions
         )
     else:
-        refuse_dimensions(request, b"Vector dimension mismatch", given.dimensions, b"set has", set.graph.dimensions)
+        reject_dimensions(request, b"Vector dimension mismatch", given.dimensions, b"set has", set.graph.dimensions)
     return False
 
 
@@ -112,8 +112,8 @@ cdef void close_given(Given* given) noexcept nogil:
 # Replies
 
 
-cdef int refuse_arity(Request request) noexcept nogil:
-    return request.refuse_word(b"ERR wrong number of arguments for '", 0, b"' command")
+cdef int reject_arity(Request request) noexcept nogil:
+    return request.reply_error_with_arg(b"ERR wrong number of arguments for '", 0, b"' command")
 
 
 cdef int reply_yes(Request request, bint is_so) noexcept nogil:

@@ -19,7 +19,7 @@ from libc.string cimport memcpy, memset
 from node.engine.files.listpacks cimport Text
 from node.compiled.rdb cimport LENGTH_32
 from node.engine.buffer cimport Buffer, append, close
-from node.engine.files.reading cimport Input, big_endian, read_length, read_string, refuse, skip_strings
+from node.engine.files.reading cimport Input, big_endian, read_length, read_string, reply_error, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.keyspace.database cimport Limits
 from node.engine.memory cimport allocate, free
@@ -102,14 +102,14 @@ cdef void _put_matrix(Buffer* out, const VectorSet* set, bint compresses) noexce
         free(matrix)
 
 
-cdef inline uint64_t _id_of(const Graph* graph, uint32_t place) noexcept nogil:
-    return graph.last_id if place + 1 == graph.count else place + 1
+cdef inline uint64_t _id_of(const Graph* graph, uint32_t position) noexcept nogil:
+    return graph.last_id if position + 1 == graph.count else position + 1
 
 
-cdef void _put_node(Buffer* out, const Graph* graph, uint32_t place) noexcept nogil:
-    cdef Node* node = node_at(graph, place)
+cdef void _put_node(Buffer* out, const Graph* graph, uint32_t position) noexcept nogil:
+    cdef Node* node = node_at(graph, position)
     cdef uint64_t bits = 0
-    cdef float peak = peak_at(graph, place)
+    cdef float peak = peak_at(graph, position)
     cdef uint32_t count, numbers = 3, at
     cdef uint32_t* links
     cdef int layer
@@ -117,7 +117,7 @@ cdef void _put_node(Buffer* out, const Graph* graph, uint32_t place) noexcept no
         links_in(graph, node, layer, &count)
         numbers += 2 + count
     _put_number(out, numbers)
-    _put_number(out, _id_of(graph, place))
+    _put_number(out, _id_of(graph, position))
     _put_number(out, node.level)
     for layer in range(node.level + 1):
         links = links_in(graph, node, layer, &count)
@@ -142,16 +142,16 @@ cdef void _put_head(Buffer* out, const VectorSet* set, bint compresses) noexcept
         _put_matrix(out, set, compresses)
 
 
-cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t place, bint compresses) noexcept nogil:
-    cdef const char* member = node_at(&set.graph, place).record
+cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t position, bint compresses) noexcept nogil:
+    cdef const char* member = node_at(&set.graph, position).record
     cdef const char* attributes
     cdef size_t size
     _put_string(out, key_of(member), key_bytes(member), compresses)
     if set.attribute_count:
-        attributes = attributes_of(node_at(&set.graph, place), &size)
+        attributes = attributes_of(node_at(&set.graph, position), &size)
         _put_string(out, attributes if size else <const char*> b"", size, compresses)
-    _put_string(out, vector_at(&set.graph, place), set.graph.vector_bytes, False)  # vectors do not compress
-    _put_node(out, &set.graph, place)
+    _put_string(out, vector_at(&set.graph, position), set.graph.vector_bytes, False)  # vectors do not compress
+    _put_node(out, &set.graph, position)
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
@@ -159,11 +159,11 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef size_t stop = to.out.size + STEP_BYTES
     if not to.goes_on:
         _put_head(&to.out, set, to.compresses)
-        to.place = 0
-    while to.place < set.graph.count and (to.out.size < stop or not to.in_steps):
-        _put_member(&to.out, set, <uint32_t> to.place, to.compresses)
-        to.place += 1
-    to.goes_on = to.place < set.graph.count
+        to.position = 0
+    while to.position < set.graph.count and (to.out.size < stop or not to.in_steps):
+        _put_member(&to.out, set, <uint32_t> to.position, to.compresses)
+        to.position += 1
+    to.goes_on = to.position < set.graph.count
     if not to.goes_on:
         write_length(&to.out, END)
     return MODULE
@@ -225,14 +225,14 @@ cdef inline bint _number(Input* data, uint64_t* number) noexcept nogil:
         return True
     if not read_length(data, &letter):
         return False
-    return read_length(data, number) if letter == NUMBER else refuse(data, b"a vector set with a missing number")
+    return read_length(data, number) if letter == NUMBER else reply_error(data, b"a vector set with a missing number")
 
 
-cdef inline bint _string(Input* data, Buffer* room, Text* text) noexcept nogil:
+cdef inline bint _string(Input* data, Buffer* capacity, Text* text) noexcept nogil:
     cdef uint64_t letter
     if not read_length(data, &letter):
         return False
-    return read_string(data, room, text) if letter == STRING_LETTER else refuse(data, b"a vector set with a missing string")
+    return read_string(data, capacity, text) if letter == STRING_LETTER else reply_error(data, b"a vector set with a missing string")
 
 
 cdef bint _skip(Input* data) noexcept nogil:
@@ -249,14 +249,14 @@ cdef bint _skip(Input* data) noexcept nogil:
             if not skip_strings(data, 1):
                 return False
         elif letter != NUMBER:
-            return refuse(data, b"a vector set with data other than numbers and strings")
+            return reply_error(data, b"a vector set with data other than numbers and strings")
         elif not read_length(data, &number):
             return False
 
 
 cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
     """Reads the projection matrix. It is kept only if it differs from the one that current Redis uses."""
-    cdef Buffer room
+    cdef Buffer capacity
     cdef Text text
     cdef uint64_t given
     cdef size_t row, column, left = set.graph.dimensions
@@ -266,10 +266,10 @@ cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
     if not _number(data, &given):
         return False
     if not left <= given <= DIMENSIONS_MAX or given * left > MATRIX_MAX:
-        return refuse(data, b"a vector set with invalid projection dimensions")
-    memset(&room, 0, sizeof(Buffer))
-    if _string(data, &room, &text) and text.size != given * left * sizeof(float):
-        refuse(data, b"a vector set with a projection matrix of the wrong size")
+        return reply_error(data, b"a vector set with invalid projection dimensions")
+    memset(&capacity, 0, sizeof(Buffer))
+    if _string(data, &capacity, &text) and text.size != given * left * sizeof(float):
+        reply_error(data, b"a vector set with a projection matrix of the wrong size")
     if data.wrong == NULL:
         set.given_dimensions = <uint32_t> given
         matrix = <float*> allocate(text.size)
@@ -282,7 +282,7 @@ cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
             free(matrix)
         else:
             set.matrix = matrix
-    close(&room)
+    close(&capacity)
     return data.wrong == NULL
 
 
@@ -295,17 +295,17 @@ cdef bint _read_head(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
     if not links:
         links = LINKS_USUAL
     if not 0 < dimensions <= DIMENSIONS_MAX or shape & 0xFF > BITS or not 1 < links <= LINKS_MAX:
-        return refuse(data, b"a vector set with invalid parameters")
+        return reply_error(data, b"a vector set with invalid parameters")
     if not 0 < draft.count <= bytes // LEAST_BYTES:
-        return refuse(data, b"a vector set with a wrong member count")
+        return reply_error(data, b"a vector set with a wrong member count")
     draft.has_attributes = more & HAS_ATTRIBUTES != 0
     draft.set = new_vector_set(<int> (shape & 0xFF), <uint32_t> dimensions, 0, <uint32_t> links)
     draft.ids = <uint64_t*> allocate(draft.count * sizeof(uint64_t))
     return not more & HAS_MATRIX or _read_matrix(data, draft.set)
 
 
-cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil:
-    """Reads a member and its vector into node `place`, without links for now."""
+cdef bint _read_member(Input* data, Draft* draft, uint32_t position) noexcept nogil:
+    """Reads a member and its vector into node `position`, without links for now."""
     cdef VectorSet* set = draft.set
     cdef Text name, attributes, vector
     cdef Point point
@@ -317,22 +317,22 @@ cdef bint _read_member(Input* data, Draft* draft, uint32_t place) noexcept nogil
     if not _string(data, &draft.vector, &vector) or not _number(data, &numbers):
         return False
     if vector.size != set.graph.vector_bytes or numbers < LEAST_NUMBERS:
-        return refuse(data, b"a vector set with a vector of the wrong size")
-    if not _number(data, &draft.ids[place]) or not _number(data, &level):
+        return reply_error(data, b"a vector set with a vector of the wrong size")
+    if not _number(data, &draft.ids[position]) or not _number(data, &level):
         return False
     for _ in range(numbers - 2):
         if not _number(data, &ignored):
             return False
-    if find_member(set, name.start, name.size) != NULL or not draft.ids[place] or level & 0xFF > LEVEL_MAX:
-        return refuse(data, b"a vector set with a duplicate or invalid member")
-    member = new_member(set, name.start, name.size, place)
+    if find_member(set, name.start, name.size) != NULL or not draft.ids[position] or level & 0xFF > LEVEL_MAX:
+        return reply_error(data, b"a vector set with a duplicate or invalid member")
+    member = new_member(set, name.start, name.size, position)
     set.attribute_count += attributes.size > 0
     point.vector, point.peak = vector.start, 0
     new_node(&set.graph, &point, 1, member, <int> (level & 0xFF))
-    put_attributes(node_at(&set.graph, place), attributes.start, attributes.size)
-    set.graph.last_id = max(set.graph.last_id, draft.ids[place])
-    if node_at(&set.graph, place).level > node_at(&set.graph, draft.first).level:
-        draft.first = place
+    put_attributes(node_at(&set.graph, position), attributes.start, attributes.size)
+    set.graph.last_id = max(set.graph.last_id, draft.ids[position])
+    if node_at(&set.graph, position).level > node_at(&set.graph, draft.first).level:
+        draft.first = position
     return True
 
 
@@ -355,19 +355,19 @@ cdef void _open_index(Draft* draft) noexcept nogil:
     draft.is_ours = True
 
 
-cdef bint _index_id(Draft* draft, uint32_t place) noexcept nogil:
+cdef bint _index_id(Draft* draft, uint32_t position) noexcept nogil:
     """Adds a node's ID to the hash table; False if it is a duplicate."""
-    cdef uint64_t bucket = _bucket(draft, draft.ids[place])
-    draft.is_ours = draft.is_ours and (draft.ids[place] == place + 1 or place + 1 == draft.count)
+    cdef uint64_t bucket = _bucket(draft, draft.ids[position])
+    draft.is_ours = draft.is_ours and (draft.ids[position] == position + 1 or position + 1 == draft.count)
     while draft.places[bucket] != NOBODY:
-        if draft.ids[draft.places[bucket]] == draft.ids[place]:
+        if draft.ids[draft.places[bucket]] == draft.ids[position]:
             return False
         bucket = (bucket + 1) & draft.mask
-    draft.places[bucket] = place
+    draft.places[bucket] = position
     return True
 
 
-cdef inline uint32_t _place_of(const Draft* draft, uint64_t id) noexcept nogil:
+cdef inline uint32_t _position_of(const Draft* draft, uint64_t id) noexcept nogil:
     """The node index for an ID; NOBODY if no member has that ID (0, for instance)."""
     cdef uint64_t bucket
     if draft.is_ours and id < draft.count:
@@ -381,31 +381,31 @@ cdef inline uint32_t _place_of(const Draft* draft, uint64_t id) noexcept nogil:
 # Links
 
 
-cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint64_t* numbers) noexcept nogil:
+cdef bint _read_layer(Input* data, Draft* draft, uint32_t position, int layer, uint64_t* numbers) noexcept nogil:
     """Reads a node's links in one layer, keeping as many as fit. `numbers` counts the numbers left."""
     cdef const Graph* graph = &draft.set.graph
-    cdef Node* node = node_at(graph, place)
-    cdef uint32_t none, other, room = graph.links_max if layer else 2 * graph.links_max
+    cdef Node* node = node_at(graph, position)
+    cdef uint32_t none, other, capacity = graph.links_max if layer else 2 * graph.links_max
     cdef uint32_t* links = links_in(graph, node, layer, &none)
     cdef uint64_t count, id, at, mixed
     if not _number(data, &count) or not _number(data, &id):
         return False
     if count + 2 >= numbers[0]:
-        return refuse(data, b"a vector set with missing links")
+        return reply_error(data, b"a vector set with missing links")
     numbers[0] -= count + 2
     for at in range(count):
         if not _number(data, &id):
             return False
-        other = _place_of(draft, id)
-        if other == NOBODY or other == place or (layer and node_at(graph, other).level < layer):
-            return refuse(data, b"a vector set with an invalid link")
-        if at < room:
+        other = _position_of(draft, id)
+        if other == NOBODY or other == position or (layer and node_at(graph, other).level < layer):
+            return reply_error(data, b"a vector set with an invalid link")
+        if at < capacity:
             links[at] = other
-        mixed = draft.secret ^ (<uint64_t> min(place, other) << 32 | max(place, other)) ^ <uint64_t> layer << 58
+        mixed = draft.secret ^ (<uint64_t> min(position, other) << 32 | max(position, other)) ^ <uint64_t> layer << 58
         mixed = next_random(&mixed)
-        draft.balance += mixed if place < other else 0 - mixed
-    draft.is_cut = draft.is_cut or count > room
-    count = min(count, <uint64_t> room)
+        draft.balance += mixed if position < other else 0 - mixed
+    draft.is_cut = draft.is_cut or count > capacity
+    count = min(count, <uint64_t> capacity)
     if layer:
         node.upper[(layer - 1) * (graph.links_max + 1)] = <uint32_t> count
     else:
@@ -413,9 +413,9 @@ cdef bint _read_layer(Input* data, Draft* draft, uint32_t place, int layer, uint
     return True
 
 
-cdef bint _read_links(Input* data, Draft* draft, uint32_t place) noexcept nogil:
+cdef bint _read_links(Input* data, Draft* draft, uint32_t position) noexcept nogil:
     """Reads a node's links, length and peak. Skips the member's strings, which were read earlier."""
-    cdef Node* node = node_at(&draft.set.graph, place)
+    cdef Node* node = node_at(&draft.set.graph, position)
     cdef uint64_t letter, numbers, shape, ignored
     cdef float peak
     cdef int _, layer
@@ -426,17 +426,17 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t place) noexcept nogil:
         return False
     numbers -= 2
     for layer in range(node.level + 1):
-        if not _read_layer(data, draft, place, layer, &numbers):
+        if not _read_layer(data, draft, position, layer, &numbers):
             return False
         if shape >> VERSION_SHIFT & 0xFF:
             numbers -= 1
             if not numbers or not _number(data, &ignored):
-                return refuse(data, b"a vector set with missing links")
+                return reply_error(data, b"a vector set with missing links")
     if not _number(data, &shape):
         return False
     memcpy(&node.length, &shape, 4)
     memcpy(&peak, <char*> &shape + 4, 4)
-    set_peak(&draft.set.graph, place, peak)
+    set_peak(&draft.set.graph, position, peak)
     while numbers > 1:
         numbers -= 1
         if not _number(data, &ignored):
@@ -452,7 +452,7 @@ cdef bint _pass_member(Input* data, Draft* draft, uint32_t nth) noexcept nogil:
     if draft.phase == MEMBERS:
         return _read_member(data, draft, nth)
     if draft.phase == IDS:
-        return _index_id(draft, nth) or refuse(data, b"a vector set with a duplicate ID")
+        return _index_id(draft, nth) or reply_error(data, b"a vector set with a duplicate ID")
     if draft.phase == LINKS:
         if not _read_links(&draft.members, draft, draft.first if nth == 0 else 0 if nth == draft.first else nth):
             data.wrong = draft.members.wrong
@@ -469,13 +469,13 @@ cdef bint _end_pass(Input* data, Draft* draft) noexcept nogil:
         if not read_length(data, &letter):
             return False
         if letter != END:
-            return refuse(data, b"a vector set with extra data after its members")
+            return reply_error(data, b"a vector set with extra data after its members")
         move_node(&draft.set.graph, draft.first, 0)
         draft.ids[0], draft.ids[draft.first] = draft.ids[draft.first], draft.ids[0]
         draft.set.graph.top = node_at(&draft.set.graph, 0).level
         _open_index(draft)
     elif draft.phase == LINKS and draft.balance:
-        return refuse(data, b"a vector set with a one-way link")
+        return reply_error(data, b"a vector set with a one-way link")
     draft.phase, draft.done = DONE if draft.phase == LINKS and not draft.is_cut else draft.phase + 1, 0
     return True
 

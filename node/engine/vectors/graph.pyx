@@ -21,7 +21,7 @@ from node.engine.records cimport value_of
 from node.engine.vectors.nodes cimport (
     LEVEL_MAX, LINKS_MAX, Node, distance_to, free_last, links_in, new_node, node_at, own_slot, point_at,
 )
-from node.engine.vectors.search cimport approach, key_of, place_in, search_layer, sort_keys
+from node.engine.vectors.search cimport descend, key_of, position_in, search_layer, sort_keys
 from node.engine.vectors.shared cimport last_goes, node_moved
 
 cdef enum:
@@ -35,31 +35,31 @@ cdef enum:
 # Links
 
 
-cdef inline uint32_t _room(const Graph* graph, int layer) noexcept nogil:
+cdef inline uint32_t _capacity(const Graph* graph, int layer) noexcept nogil:
     """How many links a node can have in a layer."""
     return graph.links_max if layer else 2 * graph.links_max
 
 
-cdef inline uint32_t _degree(const Graph* graph, uint32_t place, int layer) noexcept nogil:
+cdef inline uint32_t _degree(const Graph* graph, uint32_t position, int layer) noexcept nogil:
     cdef uint32_t count
-    links_in(graph, node_at(graph, place), layer, &count)
+    links_in(graph, node_at(graph, position), layer, &count)
     return count
 
 
-cdef inline void _set_degree(const Graph* graph, uint32_t place, int layer, uint32_t count) noexcept nogil:
-    cdef Node* node = node_at(graph, place)
+cdef inline void _set_degree(const Graph* graph, uint32_t position, int layer, uint32_t count) noexcept nogil:
+    cdef Node* node = node_at(graph, position)
     if layer:
         node.upper[(layer - 1) * (graph.links_max + 1)] = count
     else:
         node.count = <uint16_t> count
 
 
-cdef inline void _point(const Graph* graph, uint32_t place, int layer, uint32_t to) noexcept nogil:
+cdef inline void _point(const Graph* graph, uint32_t position, int layer, uint32_t to) noexcept nogil:
     """Adds a link in one direction."""
     cdef uint32_t count
-    cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
+    cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
     links[count] = to
-    _set_degree(graph, place, layer, count + 1)
+    _set_degree(graph, position, layer, count + 1)
 
 
 cdef inline void _link(const Graph* graph, uint32_t one, uint32_t other, int layer) noexcept nogil:
@@ -68,14 +68,14 @@ cdef inline void _link(const Graph* graph, uint32_t one, uint32_t other, int lay
     _point(graph, other, layer, one)
 
 
-cdef void _forget(const Graph* graph, uint32_t place, int layer, uint32_t gone) noexcept nogil:
+cdef void _forget(const Graph* graph, uint32_t position, int layer, uint32_t gone) noexcept nogil:
     """Removes a node's links to `gone`. An unusual file may have created duplicates."""
     cdef uint32_t count, at, kept = 0
-    cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
+    cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
     for at in range(count):
         links[kept] = links[at]
         kept += links[at] != gone
-    _set_degree(graph, place, layer, kept)
+    _set_degree(graph, position, layer, kept)
 
 
 cdef inline void _unlink(const Graph* graph, uint32_t one, uint32_t other, int layer) noexcept nogil:
@@ -103,47 +103,47 @@ cdef uint32_t _choose(const Graph* graph, uint64_t* keys, size_t count, uint32_t
     """
     cdef uint32_t chosen = 0, left = 0, other
     cdef Point point
-    cdef size_t place
-    for place in range(count):
+    cdef size_t position
+    for position in range(count):
         if chosen < wanted:
-            point = point_at(graph, place_in(keys[place]))
+            point = point_at(graph, position_in(keys[position]))
             for other in range(min(chosen, <uint32_t> COMPARED)):
-                if key_of(distance_to(graph, &point, place_in(keys[other])), 0) < keys[place] >> 32 << 32:
+                if key_of(distance_to(graph, &point, position_in(keys[other])), 0) < keys[position] >> 32 << 32:
                     break
             else:
-                keys[chosen] = keys[place]
+                keys[chosen] = keys[position]
                 chosen += 1
                 continue
-        rest[left] = keys[place]
+        rest[left] = keys[position]
         left += 1
     memcpy(keys + chosen, rest, left * sizeof(uint64_t))
     return chosen
 
 
-cdef bint _thin_out(const Graph* graph, uint32_t place, int layer) noexcept nogil:
+cdef bint _thin_out(const Graph* graph, uint32_t position, int layer) noexcept nogil:
     """Removes links from a full node where both ends can do without them; False if it removed none."""
     cdef uint64_t[2 * LINKS_MAX] keys, rest
     cdef uint32_t count, at, chosen, fewest = graph.links_max // SMALL_SHARE
-    cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
-    cdef Point point = point_at(graph, place)
+    cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
+    cdef Point point = point_at(graph, position)
     cdef bint is_thinner = False
     for at in range(count):
         keys[at] = key_of(distance_to(graph, &point, links[at]), links[at])
     sort_keys(keys, count)
     chosen = _choose(graph, keys, count, count - 1, rest)
     for at in range(count, chosen, -1):
-        if _degree(graph, place_in(keys[at - 1]), layer) > fewest:
-            _unlink(graph, place, place_in(keys[at - 1]), layer)
+        if _degree(graph, position_in(keys[at - 1]), layer) > fewest:
+            _unlink(graph, position, position_in(keys[at - 1]), layer)
             is_thinner = True
     return is_thinner
 
 
-cdef inline bint _has_room(const Graph* graph, uint32_t place, int layer) noexcept nogil:
+cdef inline bint _has_capacity(const Graph* graph, uint32_t position, int layer) noexcept nogil:
     """Whether a node can take one more link. Thins out its links if necessary."""
-    return _degree(graph, place, layer) < _room(graph, layer) or _thin_out(graph, place, layer)
+    return _degree(graph, position, layer) < _capacity(graph, layer) or _thin_out(graph, position, layer)
 
 
-cdef void _squeeze_in(const Graph* graph, uint32_t place, uint32_t into, int layer) noexcept nogil:
+cdef void _squeeze_in(const Graph* graph, uint32_t position, uint32_t into, int layer) noexcept nogil:
     """Inserts an unlinked node between the full node `into` and that node's farthest neighbour."""
     cdef uint32_t count, at, farthest = 0
     cdef uint32_t* links = links_in(graph, node_at(graph, into), layer, &count)
@@ -153,27 +153,27 @@ cdef void _squeeze_in(const Graph* graph, uint32_t place, uint32_t into, int lay
         key = key_of(distance_to(graph, &point, links[at]), links[at])
         if key >= greatest:
             greatest = key
-    farthest = place_in(greatest)
+    farthest = position_in(greatest)
     _unlink(graph, into, farthest, layer)
-    _link(graph, place, into, layer)
-    _link(graph, place, farthest, layer)
+    _link(graph, position, into, layer)
+    _link(graph, position, farthest, layer)
 
 
-cdef void _join(const Graph* graph, uint32_t place, int layer, uint64_t* keys, size_t count) noexcept nogil:
+cdef void _join(const Graph* graph, uint32_t position, int layer, uint64_t* keys, size_t count) noexcept nogil:
     """Links a new node to some of the candidates in `keys`, which must be sorted."""
     cdef uint64_t[8 * LINKS_MAX] rest
     cdef uint32_t at, near, thinned = 0
     count = min(count, <size_t> 8 * LINKS_MAX)
     _choose(graph, keys, count, graph.links_max, rest)
     for at in range(<uint32_t> min(count, <size_t> graph.links_max)):
-        near = place_in(keys[at])
-        if _degree(graph, near, layer) == _room(graph, layer):
+        near = position_in(keys[at])
+        if _degree(graph, near, layer) == _capacity(graph, layer):
             thinned += 1
             if thinned > THINNED or not _thin_out(graph, near, layer):
                 continue
-        _link(graph, place, near, layer)
-    if not _degree(graph, place, layer):
-        _squeeze_in(graph, place, place_in(keys[0]), layer)
+        _link(graph, position, near, layer)
+    if not _degree(graph, position, layer):
+        _squeeze_in(graph, position, position_in(keys[0]), layer)
 
 
 # Nodes
@@ -190,28 +190,28 @@ cdef int _level_of(const Graph* graph) noexcept nogil:
     return level
 
 
-cdef void move_node(const Graph* graph, uint32_t place, uint32_t to) noexcept nogil:
-    """Swaps the node at `place` with the node at `to`, which must have no links."""
-    cdef Node* node = node_at(graph, place)
+cdef void move_node(const Graph* graph, uint32_t position, uint32_t to) noexcept nogil:
+    """Swaps the node at `position` with the node at `to`, which must have no links."""
+    cdef Node* node = node_at(graph, position)
     cdef uint32_t count, near_count, at, other
     cdef uint32_t* links
     cdef uint32_t* near_links
     cdef int layer
-    if place == to:
+    if position == to:
         return
     for layer in range(node.level + 1):
         links = links_in(graph, node, layer, &count)
         for at in range(count):
             near_links = links_in(graph, node_at(graph, links[at]), layer, &near_count)
             for other in range(near_count):
-                if near_links[other] == place:
+                if near_links[other] == position:
                     near_links[other] = to
     _swap(<char*> node, <char*> node_at(graph, to), graph.node_bytes)
-    _swap(own_slot(graph, place), own_slot(graph, to), graph.slot_bytes)
+    _swap(own_slot(graph, position), own_slot(graph, to), graph.slot_bytes)
     memcpy(value_of(node_at(graph, to).record), &to, sizeof(to))
-    memcpy(value_of(node_at(graph, place).record), &place, sizeof(place))
+    memcpy(value_of(node_at(graph, position).record), &position, sizeof(position))
     if graph.searches != NULL:
-        node_moved(graph, place, to)
+        node_moved(graph, position, to)
 
 
 cdef void _swap(char* one, char* other, size_t size) noexcept nogil:
@@ -232,20 +232,20 @@ cdef uint32_t add_node(
 ) noexcept nogil:
     """Adds a member's vector, searching for `effort` neighbours. Returns its index, also set in `record`."""
     cdef int level = _level_of(graph), layer = graph.top
-    cdef uint32_t place = new_node(graph, point, length, record, level), start = 0
+    cdef uint32_t position = new_node(graph, point, length, record, level), start = 0
     graph.last_id += 1
-    if place and level > graph.top:  # searches start at node 0
-        move_node(graph, 0, place)
-        start, place = place, 0
-    memcpy(value_of(record), &place, sizeof(place))
+    if position and level > graph.top:  # searches start at node 0
+        move_node(graph, 0, position)
+        start, position = position, 0
+    memcpy(value_of(record), &position, sizeof(position))
     if graph.count > 1:
-        start = approach(graph, point, start, layer, min(level, layer))
+        start = descend(graph, point, start, layer, min(level, layer))
         for layer in range(min(level, layer), -1, -1):
             search_layer(graph, search, point, start, layer, effort, NULL)
-            start = place_in(search.found.keys[0])
-            _join(graph, place, layer, search.found.keys, search.found.count)
+            start = position_in(search.found.keys[0])
+            _join(graph, position, layer, search.found.keys, search.found.count)
     graph.top = max(graph.top, level)
-    return place
+    return position
 
 
 # Removing nodes
@@ -279,12 +279,12 @@ cdef void _mend(const Graph* graph, const uint32_t* near, uint32_t count, int la
             pair_count += 1
     sort_keys(pairs, pair_count)
     for at in range(pair_count):
-        one, other = place_in(pairs[at]) >> 16, place_in(pairs[at]) & 0xFFFF
+        one, other = position_in(pairs[at]) >> 16, position_in(pairs[at]) & 0xFFFF
         root, other_root = _root(above, one), _root(above, other)
         if root == other_root and is_mended[one] and is_mended[other]:
             continue
         if not _is_linked(graph, near[one], near[other], layer):
-            if not _has_room(graph, near[one], layer) or not _has_room(graph, near[other], layer):
+            if not _has_capacity(graph, near[one], layer) or not _has_capacity(graph, near[other], layer):
                 continue
             _link(graph, near[one], near[other], layer)
             is_mended[one] = is_mended[other] = True
@@ -310,25 +310,25 @@ cdef uint32_t _first_after(Graph* graph) noexcept nogil:
     return best
 
 
-cdef void remove_node(Graph* graph, uint32_t place) noexcept nogil:
+cdef void remove_node(Graph* graph, uint32_t position) noexcept nogil:
     """Removes a node. The caller frees its record."""
     cdef uint32_t[2 * LINKS_MAX] near
-    cdef Node* node = node_at(graph, place)
-    cdef uint32_t count, at, first = _first_after(graph) if place == 0 and graph.count > 1 else 0
+    cdef Node* node = node_at(graph, position)
+    cdef uint32_t count, at, first = _first_after(graph) if position == 0 and graph.count > 1 else 0
     cdef int layer
     for layer in range(node.level + 1):
         links = links_in(graph, node, layer, &count)
         memcpy(near, links, count * sizeof(uint32_t))
         for at in range(count):
-            _forget(graph, near[at], layer, place)
-        _set_degree(graph, place, layer, 0)
+            _forget(graph, near[at], layer, position)
+        _set_degree(graph, position, layer, 0)
         _mend(graph, near, count, layer)
     if first:
         move_node(graph, first, 0)
         graph.top = node_at(graph, 0).level
-        place = first
+        position = first
     if graph.count > 1:
-        move_node(graph, graph.count - 1, place)
+        move_node(graph, graph.count - 1, position)
     if graph.searches != NULL:
         last_goes(graph)
     free_last(graph)
@@ -336,15 +336,15 @@ cdef void remove_node(Graph* graph, uint32_t place) noexcept nogil:
         graph.top = 0
 
 
-cdef void make_mutual(const Graph* graph, uint32_t place) noexcept nogil:
+cdef void make_mutual(const Graph* graph, uint32_t position) noexcept nogil:
     """Removes a node's one-way links. Loading leaves these if a file has more links per node than fit."""
     cdef uint32_t count, at, kept
     cdef uint32_t* links
     cdef int layer
-    for layer in range(node_at(graph, place).level + 1):
-        links = links_in(graph, node_at(graph, place), layer, &count)
+    for layer in range(node_at(graph, position).level + 1):
+        links = links_in(graph, node_at(graph, position), layer, &count)
         kept = 0
         for at in range(count):
             links[kept] = links[at]
-            kept += _is_linked(graph, links[at], place, layer)
-        _set_degree(graph, place, layer, kept)
+            kept += _is_linked(graph, links[at], position, layer)
+        _set_degree(graph, position, layer, kept)

@@ -7,17 +7,17 @@ Source: Redis 8's pages of these commands, and its replies.
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcmp, memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.random cimport below
 from node.engine.ranking cimport Place, entry_in, locate, move_on, rank_of
 from node.engine.records cimport key_bytes, key_of
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.vectors.commands cimport form_name
-from node.engine.vectors.common cimport map_head, read_vector_set, refuse_arity, reply_simple
+from node.engine.vectors.common cimport map_head, read_vector_set, reject_arity, reply_simple
 from node.engine.vectors.nodes cimport Graph, Point, distance_to, links_in, node_at, point_at
-from node.engine.vectors.value cimport VectorSet, find_member, place_of_member, vector_set
+from node.engine.vectors.value cimport VectorSet, find_member, position_of_member, vector_set
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, FAST, READONLY, RO, Flag, compiled
@@ -36,7 +36,7 @@ cdef int vinfo(Request request) noexcept nogil:
     cdef int found = read_vector_set(request, &key, 1)
     if found == MISSING:
         return request.reply_null_array()
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     set = vector_set(key.record)
     request.reply_length(map_head(request), 18 if request.version == 2 else 9)
@@ -61,27 +61,27 @@ cdef int vlinks(Request request) noexcept nogil:
     cdef Key key
     cdef const Graph* graph
     cdef const char* member
-    cdef uint32_t place
+    cdef uint32_t position
     cdef int layer, found
-    if request.count > 4 or (request.count == 4 and not request.is_word(3, b"withscores")):
-        return refuse_arity(request)
+    if request.argc > 4 or (request.argc == 4 and not request.arg_is(3, b"withscores")):
+        return reject_arity(request)
     found = read_vector_set(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    member = find_member(vector_set(key.record), request.words[2], request.sizes[2]) if found else NULL
+    member = find_member(vector_set(key.record), request.argv[2], request.sizes[2]) if found else NULL
     if member == NULL:
         return request.reply_null()
-    graph, place = &vector_set(key.record).graph, place_of_member(member)
-    request.reply_length(c"*", node_at(graph, place).level + 1)
-    for layer in range(node_at(graph, place).level, -1, -1):
-        _reply_links(request, graph, place, layer, request.count == 4)
+    graph, position = &vector_set(key.record).graph, position_of_member(member)
+    request.reply_length(c"*", node_at(graph, position).level + 1)
+    for layer in range(node_at(graph, position).level, -1, -1):
+        _reply_links(request, graph, position, layer, request.argc == 4)
     return 0
 
 
-cdef void _reply_links(Request request, const Graph* graph, uint32_t place, int layer, bint has_scores) noexcept nogil:
-    cdef Point point = point_at(graph, place)
+cdef void _reply_links(Request request, const Graph* graph, uint32_t position, int layer, bint has_scores) noexcept nogil:
+    cdef Point point = point_at(graph, position)
     cdef uint32_t count, at
-    cdef const uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
+    cdef const uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
     cdef const char* member
     if has_scores:
         request.reply_length(map_head(request), 2 * count if request.version == 2 else count)
@@ -97,8 +97,8 @@ cdef void _reply_links(Request request, const Graph* graph, uint32_t place, int 
 # Members
 
 
-cdef void _reply_member(Request request, const Graph* graph, uint32_t place) noexcept nogil:
-    cdef const char* member = node_at(graph, place).record
+cdef void _reply_member(Request request, const Graph* graph, uint32_t position) noexcept nogil:
+    cdef const char* member = node_at(graph, position).record
     request.reply_bulk(key_of(member), key_bytes(member))
 
 
@@ -107,21 +107,21 @@ cdef int vrandmember(Request request) noexcept nogil:
     cdef const Graph* graph
     cdef int64_t count = 1, _
     cdef int found
-    if request.count > 3:
-        return refuse_arity(request)
-    if request.count == 3 and not parse_integer(request.words[2], request.sizes[2], &count):
-        return request.refuse(b"ERR COUNT value is not an integer")
+    if request.argc > 3:
+        return reject_arity(request)
+    if request.argc == 3 and not parse_integer(request.argv[2], request.sizes[2], &count):
+        return request.reply_error(b"ERR COUNT value is not an integer")
     if not count:
         return request.reply(b"*0\r\n", 4)
     found = read_vector_set(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found == MISSING:
-        return request.reply_null() if request.count == 2 else request.reply(b"*0\r\n", 4)
+        return request.reply_null() if request.argc == 2 else request.reply(b"*0\r\n", 4)
     if count < -REPEATS_MAX:
-        return request.refuse(b"ERR value is out of range")
+        return request.reply_error(b"ERR value is out of range")
     graph = &vector_set(key.record).graph
-    if request.count == 2:
+    if request.argc == 2:
         _reply_member(request, graph, <uint32_t> below(&request.random, graph.count))
     elif count > 0:
         _reply_different(request, graph, <uint32_t> min(count, <int64_t> graph.count))
@@ -136,15 +136,15 @@ cdef void _reply_different(Request request, const Graph* graph, uint32_t count) 
     """Replies with `count` distinct members; every subset is equally likely (Floyd's algorithm)."""
     cdef size_t size = (graph.count + 7) >> 3
     cdef unsigned char* chosen = <unsigned char*> allocate(size)
-    cdef uint32_t last, place
+    cdef uint32_t last, position
     memset(chosen, 0, size)
     request.reply_length(c"*", count)
     for last in range(graph.count - count, graph.count):
-        place = <uint32_t> below(&request.random, last + 1)
-        if chosen[place >> 3] >> (place & 7) & 1:
-            place = last
-        chosen[place >> 3] |= 1 << (place & 7)
-        _reply_member(request, graph, place)
+        position = <uint32_t> below(&request.random, last + 1)
+        if chosen[position >> 3] >> (position & 7) & 1:
+            position = last
+        chosen[position >> 3] |= 1 << (position & 7)
+        _reply_member(request, graph, position)
     free(chosen)
 
 
@@ -154,17 +154,17 @@ cdef struct Bound:  # of names
     char kind  # `[`, `(`, `-` or `+`
 
 
-cdef bint _read_bound(Request request, int word, Bound* bound, const char* why) noexcept nogil:
+cdef bint _read_bound(Request request, int arg, Bound* bound, const char* why) noexcept nogil:
     """Parses a range bound; refuses the request with `why` and returns False if it is invalid."""
-    cdef const char* text = request.words[word]
-    bound.name, bound.size = text + 1, request.sizes[word] - 1
-    bound.kind = text[0] if request.sizes[word] else 0
+    cdef const char* text = request.argv[arg]
+    bound.name, bound.size = text + 1, request.sizes[arg] - 1
+    bound.kind = text[0] if request.sizes[arg] else 0
     if (
         ((bound.kind == c"-" or bound.kind == c"+") and not bound.size)
-        or ((bound.kind == c"[" or bound.kind == c"(") and request.sizes[word] > 1)
+        or ((bound.kind == c"[" or bound.kind == c"(") and request.sizes[arg] > 1)
     ):
         return True
-    request.refuse(why)
+    request.reply_error(why)
     return False
 
 
@@ -172,7 +172,7 @@ cdef Py_ssize_t _members_before(const VectorSet* set, const Bound* bound, char a
     """The number of members before a bound. If its kind is `above`, an equal member counts too."""
     cdef const char* member
     cdef Py_ssize_t rank
-    cdef Place place
+    cdef Place position
     if bound.kind == c"-":
         return 0
     if bound.kind == c"+":
@@ -180,30 +180,30 @@ cdef Py_ssize_t _members_before(const VectorSet* set, const Bound* bound, char a
     rank = rank_of(&set.ranking, 0, bound.name, bound.size)
     if bound.kind != above or rank == set.ranking.count:
         return rank
-    locate(&set.ranking, rank, &place)
-    member = entry_in(&set.ranking, &place).record
+    locate(&set.ranking, rank, &position)
+    member = entry_in(&set.ranking, &position).record
     return rank + (key_bytes(member) == bound.size and memcmp(key_of(member), bound.name, bound.size) == 0)
 
 
 cdef int vrange(Request request) noexcept nogil:
     cdef Key key
     cdef Bound start, end
-    cdef Place place
+    cdef Place position
     cdef const char* member
     cdef int64_t count = -1, first = 0, size = 0, _
     cdef int found
-    if request.count > 5:
-        return refuse_arity(request)
-    if request.count == 5 and not parse_integer(request.words[4], request.sizes[4], &count):
-        return request.refuse(b"ERR invalid COUNT value")
+    if request.argc > 5:
+        return reject_arity(request)
+    if request.argc == 5 and not parse_integer(request.argv[4], request.sizes[4], &count):
+        return request.reply_error(b"ERR invalid COUNT value")
     if not _read_bound(request, 2, &start, b"ERR invalid start range format"):
         return 0
     if not _read_bound(request, 3, &end, b"ERR invalid end range format"):
         return 0
     if start.kind == c"+" or end.kind == c"-":
-        return request.refuse(b"ERR '-' can only be used as first argument, '+' only as second")
+        return request.reply_error(b"ERR '-' can only be used as first argument, '+' only as second")
     found = read_vector_set(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found:
         first = _members_before(vector_set(key.record), &start, c"(")
@@ -212,11 +212,11 @@ cdef int vrange(Request request) noexcept nogil:
         size = min(size, count)
     request.reply_length(c"*", size)
     if size:
-        locate(&vector_set(key.record).ranking, first, &place)
+        locate(&vector_set(key.record).ranking, first, &position)
         for _ in range(size):
-            member = entry_in(&vector_set(key.record).ranking, &place).record
+            member = entry_in(&vector_set(key.record).ranking, &position).record
             request.reply_bulk(key_of(member), key_bytes(member))
-            move_on(&vector_set(key.record).ranking, &place)
+            move_on(&vector_set(key.record).ranking, &position)
     return 0
 
 
@@ -224,20 +224,20 @@ OF_VECTORS = {"group": "module", "categories": []}
 READS = [key_at(1, RO | ACCESS)]
 
 compiled(
-    whole(vinfo), b"VINFO", "Returns the parameters of a vector set, and how many members it has.",
+    engine_handler(vinfo), b"VINFO", "Returns the parameters of a vector set, and how many members it has.",
     arity=2, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    whole(vlinks), b"VLINKS", "Returns a member's neighbours in each layer of the graph, highest layer first.",
+    engine_handler(vlinks), b"VLINKS", "Returns a member's neighbours in each layer of the graph, highest layer first.",
     arity=-3, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=READS, complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    whole(vrandmember), b"VRANDMEMBER", "Returns random members of a vector set; they are distinct unless the count is negative.",
+    engine_handler(vrandmember), b"VRANDMEMBER", "Returns random members of a vector set; they are distinct unless the count is negative.",
     arity=-2, since="8.0.0", flags=READONLY | Flag.MODULE, keys=READS, complexity="O(M), M: members returned",
     **OF_VECTORS,
 )
 compiled(
-    whole(vrange), b"VRANGE", "Returns the members of a vector set between two names, in alphabetical order.",
+    engine_handler(vrange), b"VRANGE", "Returns the members of a vector set between two names, in alphabetical order.",
     arity=-4, since="8.4.0", flags=READONLY | Flag.MODULE, keys=READS,
     complexity="O(log N + M), N: members, M: members returned", **OF_VECTORS,
 )

@@ -91,10 +91,10 @@ cdef const char* _behind_number(const char* at, const char* end) noexcept nogil:
     return at
 
 
-cdef const char* _behind_word(const char* at, const char* end, const char* word) noexcept nogil:
-    """Skips the literal `word`; NULL if the text differs."""
-    cdef size_t size = strlen(word)
-    return at + size if <size_t> (end - at) >= size and memcmp(at, word, size) == 0 else NULL
+cdef const char* _behind_arg(const char* at, const char* end, const char* arg) noexcept nogil:
+    """Skips the literal `arg`; NULL if the text differs."""
+    cdef size_t size = strlen(arg)
+    return at + size if <size_t> (end - at) >= size and memcmp(at, arg, size) == 0 else NULL
 
 
 cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
@@ -105,11 +105,11 @@ cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
     if at[0] == c"{" or at[0] == c"[":
         return _behind_brackets(at, end)
     if at[0] == c"t":
-        return _behind_word(at, end, b"true")
+        return _behind_arg(at, end, b"true")
     if at[0] == c"f":
-        return _behind_word(at, end, b"false")
+        return _behind_arg(at, end, b"false")
     if at[0] == c"n":
-        return _behind_word(at, end, b"null")
+        return _behind_arg(at, end, b"null")
     behind = _behind_number(at, end)
     return <const char*> NULL if behind == at else behind
 
@@ -117,7 +117,7 @@ cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
 # Values
 
 
-cdef const char* _read_word(const char* at, const char* end, Operand* found) noexcept nogil:
+cdef const char* _read_arg(const char* at, const char* end, Operand* found) noexcept nogil:
     """Reads true, false or null."""
     cdef const char* behind = _behind_value(at, end)
     if behind == NULL or (behind < end and not _is_space(behind[0]) and strchr(b",]}", behind[0]) == NULL):
@@ -139,7 +139,7 @@ cdef const char* _read_single(const char* at, const char* end, Operand* found) n
             found.kind = TEXT if memchr(found.text, c"\\", found.size) == NULL else ESCAPED
         return behind
     if at[0] == c"t" or at[0] == c"f" or at[0] == c"n":
-        return _read_word(at, end, found)
+        return _read_arg(at, end, found)
     behind = _behind_number(at, end)
     found.kind = NUMBER
     if behind == at or at[0] == c"." or at[0] == c"e" or at[0] == c"E" or not read_number(at, behind - at, False, &found.number):

@@ -6,7 +6,7 @@ from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 cdef struct Products:  # product of two vectors, per form: the loops from distances.h for this processor
     float (*of_floats)(const float* one, const float* other, size_t count) noexcept nogil
     int32_t (*of_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
-    uint32_t (*of_bits)(const uint64_t* one, const uint64_t* other, size_t words) noexcept nogil
+    uint32_t (*of_bits)(const uint64_t* one, const uint64_t* other, size_t argv) noexcept nogil
 
 cdef Products products
 
@@ -33,7 +33,7 @@ cdef struct Attributes:
 
 
 cdef struct Node:
-    char* record  # of its member; the record's value is the node's index (`place`)
+    char* record  # of its member; the record's value is the node's index (`position`)
     Attributes* attributes  # of its member; NULL if it has none
     uint32_t* upper  # per layer above the lowest: a count and `links_max` link slots; NULL at level 0
     float length  # of the vector before normalisation
@@ -63,31 +63,31 @@ cdef struct Graph:
     void* searches  # list of each `Search` running in a thread (see shared.pyx); NULL if there is none
 
 
-cdef inline Chunk* chunk_of(const Graph* graph, uint32_t place) noexcept nogil:
-    return &graph.chunks[place >> graph.shift]
+cdef inline Chunk* chunk_of(const Graph* graph, uint32_t position) noexcept nogil:
+    return &graph.chunks[position >> graph.shift]
 
 
-cdef inline const char* slot_at(const Graph* graph, uint32_t place) noexcept nogil:
+cdef inline const char* slot_at(const Graph* graph, uint32_t position) noexcept nogil:
     """A node's slot, for reading. Use `own_slot` for writing."""
-    return chunk_of(graph, place).slots + (place & (graph.places - 1)) * graph.slot_bytes
+    return chunk_of(graph, position).slots + (position & (graph.places - 1)) * graph.slot_bytes
 
 
-cdef inline const char* vector_at(const Graph* graph, uint32_t place) noexcept nogil:
-    return slot_at(graph, place) + graph.slot_lead
+cdef inline const char* vector_at(const Graph* graph, uint32_t position) noexcept nogil:
+    return slot_at(graph, position) + graph.slot_lead
 
 
-cdef inline float peak_at(const Graph* graph, uint32_t place) noexcept nogil:
-    return (<const float*> slot_at(graph, place))[0] if graph.form == BYTES else 0
+cdef inline float peak_at(const Graph* graph, uint32_t position) noexcept nogil:
+    return (<const float*> slot_at(graph, position))[0] if graph.form == BYTES else 0
 
 
-cdef inline void set_peak(const Graph* graph, uint32_t place, float peak) noexcept nogil:
+cdef inline void set_peak(const Graph* graph, uint32_t position, float peak) noexcept nogil:
     """Stores a node's peak; does nothing for forms without peaks."""
     if graph.form == BYTES:
-        (<float*> own_slot(graph, place))[0] = peak
+        (<float*> own_slot(graph, position))[0] = peak
 
 
-cdef inline Node* node_at(const Graph* graph, uint32_t place) noexcept nogil:
-    return <Node*> (chunk_of(graph, place).nodes + (place & (graph.places - 1)) * graph.node_bytes)
+cdef inline Node* node_at(const Graph* graph, uint32_t position) noexcept nogil:
+    return <Node*> (chunk_of(graph, position).nodes + (position & (graph.places - 1)) * graph.node_bytes)
 
 
 cdef inline const char* attributes_of(const Node* node, size_t* size) noexcept nogil:
@@ -95,9 +95,9 @@ cdef inline const char* attributes_of(const Node* node, size_t* size) noexcept n
     return NULL if node.attributes == NULL else node.attributes.text
 
 
-cdef inline Point point_at(const Graph* graph, uint32_t place) noexcept nogil:
+cdef inline Point point_at(const Graph* graph, uint32_t position) noexcept nogil:
     cdef Point point
-    point.vector, point.peak = vector_at(graph, place), peak_at(graph, place)
+    point.vector, point.peak = vector_at(graph, position), peak_at(graph, position)
     return point
 
 
@@ -112,9 +112,9 @@ cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32
     return upper + 1
 
 
-cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t place) noexcept nogil:
+cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t position) noexcept nogil:
     """The distance, from 0 for the same direction to 2 for the opposite one."""
-    cdef const char* vector = vector_at(graph, place)
+    cdef const char* vector = vector_at(graph, position)
     cdef float peak
     if graph.form == BYTES:
         peak = (<const float*> (vector - sizeof(float)))[0]
@@ -131,7 +131,7 @@ cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t p
     ) * 2 / <float> graph.dimensions
 
 
-cdef char* own_slot(const Graph* graph, uint32_t place) noexcept nogil
+cdef char* own_slot(const Graph* graph, uint32_t position) noexcept nogil
 cdef size_t form_bytes(int form, uint32_t dimensions) noexcept nogil
 cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links_max) noexcept nogil
 cdef bint close_nodes(Graph* graph) noexcept nogil
@@ -143,4 +143,4 @@ cdef void free_last(Graph* graph) noexcept nogil
 cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil
 
 cdef float give_form(int form, float* vector, uint32_t dimensions, char* to, float* peak) noexcept nogil
-cdef void restore(const Graph* graph, uint32_t place, float* to) noexcept nogil
+cdef void restore(const Graph* graph, uint32_t position, float* to) noexcept nogil

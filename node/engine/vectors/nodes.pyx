@@ -5,7 +5,7 @@ A vector is normalised to length 1, so that a dot product gives the angle betwee
 three forms: 4 bytes per dimension, 1 byte (integers up to 127, which stands for the largest component), or 1
 bit (whether the component is positive).
 
-Nodes have consecutive indices (`place`) from 0, so a link takes 4 bytes and picking a random node is trivial.
+Nodes have consecutive indices (`position`) from 0, so a link takes 4 bytes and picking a random node is trivial.
 They are stored in chunks of a few hundred kilobytes; a small graph has one chunk, which grows. The vectors of
 a chunk are contiguous, because a search reads about ten vectors for each list of links.
 
@@ -29,13 +29,13 @@ cdef extern from "../processor.h":
 cdef extern from "distances.h" nogil:
     float (*shoal_floats)(const float* one, const float* other, size_t count) noexcept nogil
     int32_t (*shoal_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
-    uint32_t (*shoal_bits)(const uint64_t* one, const uint64_t* other, size_t words) noexcept nogil
+    uint32_t (*shoal_bits)(const uint64_t* one, const uint64_t* other, size_t argv) noexcept nogil
 
 products.of_floats, products.of_bytes, products.of_bits = shoal_floats, shoal_bytes, shoal_bits
 
 cdef enum:
     CHUNK_BYTES = 1 << 18
-    FIRST_PLACES = 2
+    FIRST_POSITIONS = 2
     OWNERS_BYTES = 16  # the reference count before a chunk's slots, padded to keep them aligned
     CLOSED_NODES = 1000  # nodes freed per step
 
@@ -82,11 +82,11 @@ cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t places) noexcept
     chunk.slots = slots
 
 
-cdef char* own_slot(const Graph* graph, uint32_t place) noexcept nogil:
+cdef char* own_slot(const Graph* graph, uint32_t position) noexcept nogil:
     """A node's slot, for writing. Copies the chunk's slots first if they are shared."""
-    if _owners(chunk_of(graph, place).slots)[0] > 1:
-        _renew_slots(graph, chunk_of(graph, place), graph.places)
-    return <char*> slot_at(graph, place)
+    if _owners(chunk_of(graph, position).slots)[0] > 1:
+        _renew_slots(graph, chunk_of(graph, position), graph.places)
+    return <char*> slot_at(graph, position)
 
 
 cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links_max) noexcept nogil:
@@ -100,7 +100,7 @@ cdef void open_graph(Graph* graph, int form, uint32_t dimensions, uint32_t links
     graph.node_bytes = <char*> (node.links + 2 * links_max) - <char*> &node
     while <uint32_t> 2 << graph.level_bits <= links_max:
         graph.level_bits += 1
-    _lay_out(graph, FIRST_PLACES)
+    _lay_out(graph, FIRST_POSITIONS)
 
 
 cdef inline size_t _upper_bytes(const Graph* graph, int level) noexcept nogil:
@@ -137,7 +137,7 @@ cdef Chunk* _add_chunk(Graph* graph, char* slots) noexcept nogil:
     return chunk
 
 
-cdef void _make_room(Graph* graph) noexcept nogil:
+cdef void _make_capacity(Graph* graph) noexcept nogil:
     """Ensures capacity for one more node."""
     if graph.count < graph.chunk_count * graph.places:
         return
@@ -151,19 +151,19 @@ cdef void _make_room(Graph* graph) noexcept nogil:
 
 cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* record, int level) noexcept nogil:
     """Appends a node without links; returns its index."""
-    cdef uint32_t place = graph.count
+    cdef uint32_t position = graph.count
     cdef Node* node
-    _make_room(graph)
+    _make_capacity(graph)
     graph.count += 1
-    memcpy(own_slot(graph, place) + graph.slot_lead, point.vector, graph.vector_bytes)
-    set_peak(graph, place, point.peak)
-    node = node_at(graph, place)
+    memcpy(own_slot(graph, position) + graph.slot_lead, point.vector, graph.vector_bytes)
+    set_peak(graph, position, point.peak)
+    node = node_at(graph, position)
     node.record, node.length, node.count, node.level, node.upper = record, length, 0, <uint8_t> level, NULL
     node.attributes = NULL
     if level:
         node.upper = <uint32_t*> take_block(_upper_bytes(graph, level))
         memset(node.upper, 0, _upper_bytes(graph, level))
-    return place
+    return position
 
 
 cdef size_t attributes_bytes(const Node* node) noexcept nogil:
@@ -200,7 +200,7 @@ cdef void free_last(Graph* graph) noexcept nogil:
 cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
     """Copies the nodes into `other`. The copies still point to the same records."""
     cdef size_t at, size
-    cdef uint32_t place
+    cdef uint32_t position
     cdef Node* node
     cdef char* upper
     cdef const char* attributes
@@ -209,8 +209,8 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
     for at in range(graph.chunk_count):
         _owners(graph.chunks[at].slots)[0] += 1
         memcpy(_add_chunk(other, graph.chunks[at].slots).nodes, graph.chunks[at].nodes, graph.places * graph.node_bytes)
-    for place in range(graph.count):
-        node = node_at(other, place)
+    for position in range(graph.count):
+        node = node_at(other, position)
         attributes = attributes_of(node, &size)
         node.attributes = NULL
         put_attributes(node, attributes, size)
@@ -263,10 +263,10 @@ cdef float give_form(int form, float* vector, uint32_t dimensions, char* to, flo
     return length
 
 
-cdef void restore(const Graph* graph, uint32_t place, float* to) noexcept nogil:
+cdef void restore(const Graph* graph, uint32_t position, float* to) noexcept nogil:
     """Reconstructs the vector that was added, as precisely as its form allows."""
-    cdef const char* vector = vector_at(graph, place)
-    cdef float peak = peak_at(graph, place), length = node_at(graph, place).length
+    cdef const char* vector = vector_at(graph, position)
+    cdef float peak = peak_at(graph, position), length = node_at(graph, position).length
     cdef uint32_t at
     for at in range(graph.dimensions):
         if graph.form == FLOATS:

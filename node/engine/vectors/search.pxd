@@ -8,12 +8,12 @@ from node.engine.vectors.nodes cimport Graph, Node, Point
 
 cdef struct Heap:
     uint64_t* keys  # each packs a distance and a node index: see `key_of`
-    size_t count, room
+    size_t count, capacity
 
 
 cdef struct Search:  # a search's state; the graph is only read. Must be zeroed before first use
     uint64_t* seen  # a bit for each node
-    size_t seen_room
+    size_t seen_capacity
     Heap ahead  # nodes whose links are yet to be followed
     Heap found  # the nearest nodes; the keys are negated until `finish`
     size_t effort  # how many more nodes may have their links followed
@@ -28,7 +28,7 @@ cdef struct Condition:
     size_t effort  # maximum number of nodes whose links are followed
 
 
-cdef inline uint32_t place_in(uint64_t key) noexcept nogil:
+cdef inline uint32_t position_in(uint64_t key) noexcept nogil:
     return <uint32_t> key
 
 
@@ -40,9 +40,9 @@ cdef inline float distance_in(uint64_t key) noexcept nogil:
     return distance
 
 
-cdef uint64_t key_of(float distance, uint32_t place) noexcept nogil
+cdef uint64_t key_of(float distance, uint32_t position) noexcept nogil
 cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil
-cdef uint32_t approach(const Graph* graph, const Point* point, uint32_t place, int layer, int end) noexcept nogil
+cdef uint32_t descend(const Graph* graph, const Point* point, uint32_t position, int layer, int end) noexcept nogil
 cdef void search_layer(
     const Graph* graph, Search* search, const Point* point, uint32_t start, int layer, size_t count,
     const Condition* condition
@@ -56,7 +56,7 @@ cdef bint follow(
 cdef void begin_scan(const Graph* graph, Search* search) noexcept nogil
 cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition) noexcept nogil
 cdef void finish(Search* search) noexcept nogil
-cdef void make_seen_room(Search* search, uint32_t places) noexcept nogil
-cdef void take_place(Heap* heap, uint32_t place, bint is_negated) noexcept nogil
+cdef void make_seen_capacity(Search* search, uint32_t places) noexcept nogil
+cdef void take_position(Heap* heap, uint32_t position, bint is_negated) noexcept nogil
 cdef void close_search(Search* search) noexcept nogil
 cdef void forget_search(Search* search) noexcept nogil

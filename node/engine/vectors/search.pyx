@@ -22,19 +22,19 @@ from node.engine.vectors.nodes cimport LINKS_MAX, distance_to, links_in, node_at
 cdef enum:
     LINE_BYTES = 64
     LINES_AHEAD = 8  # cache lines prefetched per vector; the processor prefetches the rest itself
-    KEPT_ROOM = 1 << 15  # larger buffers are freed after a search
+    KEPT_CAPACITY = 1 << 15  # larger buffers are freed after a search
     SCANNED_AT_ONCE = 64
 
 
 # Keys: a distance and a node index
 
 
-cdef uint64_t key_of(float distance, uint32_t place) noexcept nogil:
+cdef uint64_t key_of(float distance, uint32_t position) noexcept nogil:
     """Packs a distance and a node index into a key that sorts by distance. NaN sorts last."""
     cdef uint32_t bits
     memcpy(&bits, &distance, sizeof(bits))
     bits = <uint32_t> 0xFFFFFFFF if distance != distance else ~bits if bits >> 31 else bits | <uint32_t> 0x80000000
-    return <uint64_t> bits << 32 | place
+    return <uint64_t> bits << 32 | position
 
 
 cdef int _compare(const void* one, const void* other) noexcept nogil:
@@ -51,9 +51,9 @@ cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil:
 cdef inline void _push(Heap* heap, uint64_t key) noexcept nogil:
     """Adds a key to the min-heap."""
     cdef size_t at = heap.count, above
-    if heap.count == heap.room:
-        heap.room = 2 * heap.room + 64
-        heap.keys = <uint64_t*> resized(heap.keys, heap.room * sizeof(uint64_t))
+    if heap.count == heap.capacity:
+        heap.capacity = 2 * heap.capacity + 64
+        heap.keys = <uint64_t*> resized(heap.keys, heap.capacity * sizeof(uint64_t))
     heap.count += 1
     while at:
         above = (at - 1) >> 1
@@ -112,11 +112,11 @@ cdef void finish(Search* search) noexcept nogil:
     sort_keys(found.keys, found.count)
 
 
-cdef void take_place(Heap* heap, uint32_t place, bint is_negated) noexcept nogil:
-    """Removes the key of node `place`, if the heap has it."""
+cdef void take_position(Heap* heap, uint32_t position, bint is_negated) noexcept nogil:
+    """Removes the key of node `position`, if the heap has it."""
     cdef size_t at, above
     for at in range(heap.count):
-        if place_in(~heap.keys[at] if is_negated else heap.keys[at]) == place:
+        if position_in(~heap.keys[at] if is_negated else heap.keys[at]) == position:
             heap.count -= 1
             heap.keys[at] = heap.keys[heap.count]
             for above in range(heap.count // 2, 0, -1):
@@ -135,45 +135,45 @@ cdef inline void _fetch(const char* start, size_t size) noexcept nogil:
         at += LINE_BYTES
 
 
-cdef uint32_t approach(const Graph* graph, const Point* point, uint32_t place, int layer, int end) noexcept nogil:
+cdef uint32_t descend(const Graph* graph, const Point* point, uint32_t position, int layer, int end) noexcept nogil:
     """Walks greedily from a node through layers `layer` down to `end` + 1; returns the nearest node found."""
-    cdef float nearest = distance_to(graph, point, place), distance
+    cdef float nearest = distance_to(graph, point, position), distance
     cdef uint32_t count, at, start
     cdef uint32_t* links
     while layer > end:
-        start = place
+        start = position
         links = links_in(graph, node_at(graph, start), layer, &count)
         for at in range(count):
             _fetch(slot_at(graph, links[at]), graph.slot_bytes)
         for at in range(count):
             distance = distance_to(graph, point, links[at])
             if distance < nearest:
-                nearest, place = distance, links[at]
-        if place == start:
+                nearest, position = distance, links[at]
+        if position == start:
             layer -= 1
-    return place
+    return position
 
 
-cdef void make_seen_room(Search* search, uint32_t places) noexcept nogil:
+cdef void make_seen_capacity(Search* search, uint32_t places) noexcept nogil:
     """Grows the `seen` bitmap to cover `places` nodes. The new bits are clear."""
-    cdef size_t words = (<size_t> places + 63) >> 6
-    if words > search.seen_room:
-        search.seen = <uint64_t*> resized(search.seen, words * sizeof(uint64_t))
-        memset(search.seen + search.seen_room, 0, (words - search.seen_room) * sizeof(uint64_t))
-        search.seen_room = words
+    cdef size_t argv = (<size_t> places + 63) >> 6
+    if argv > search.seen_capacity:
+        search.seen = <uint64_t*> resized(search.seen, argv * sizeof(uint64_t))
+        memset(search.seen + search.seen_capacity, 0, (argv - search.seen_capacity) * sizeof(uint64_t))
+        search.seen_capacity = argv
 
 
 cdef void _begin(const Graph* graph, Search* search) noexcept nogil:
-    make_seen_room(search, graph.count)
-    memset(search.seen, 0, search.seen_room * sizeof(uint64_t))
+    make_seen_capacity(search, graph.count)
+    memset(search.seen, 0, search.seen_capacity * sizeof(uint64_t))
     search.ahead.count = search.found.count = 0
     search.next = graph.count
 
 
-cdef inline uint32_t _unseen(const Graph* graph, Search* search, uint32_t place, int layer, uint32_t* chosen) noexcept nogil:
+cdef inline uint32_t _unseen(const Graph* graph, Search* search, uint32_t position, int layer, uint32_t* chosen) noexcept nogil:
     """Collects a node's unseen neighbours in `chosen` and prefetches their vectors; returns how many."""
     cdef uint32_t count, at, found = 0, link
-    cdef uint32_t* links = links_in(graph, node_at(graph, place), layer, &count)
+    cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
     cdef uint64_t bit
     for at in range(count):
         link = links[at]
@@ -213,9 +213,9 @@ cdef bint follow(
     key = _pop(&search.ahead)
     if found.count == count and key > ~found.keys[0]:
         return False
-    size = _unseen(graph, search, place_in(key), layer, chosen)
+    size = _unseen(graph, search, position_in(key), layer, chosen)
     if search.ahead.count:  # prefetch the next node, unless one of these neighbours turns out nearer
-        _fetch(<const char*> node_at(graph, place_in(search.ahead.keys[0])), graph.node_bytes)
+        _fetch(<const char*> node_at(graph, position_in(search.ahead.keys[0])), graph.node_bytes)
     for at in range(size):
         key = key_of(distance_to(graph, point, chosen[at]), chosen[at])
         if found.count == count and key > ~found.keys[0]:
@@ -250,35 +250,35 @@ cdef void begin_scan(const Graph* graph, Search* search) noexcept nogil:
 cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition) noexcept nogil:
     """Scans a batch of nodes; False when done. Goes backwards, because removals move the last node down."""
     cdef Heap* found = &search.found
-    cdef uint32_t place
+    cdef uint32_t position
     cdef uint64_t key, bit
     cdef uint32_t _
     search.next = min(search.next, graph.count)
     for _ in range(min(search.next, <uint32_t> SCANNED_AT_ONCE)):
         search.next -= 1
-        place, bit = search.next, <uint64_t> 1 << (search.next & 63)
-        if search.seen[place >> 6] & bit:
+        position, bit = search.next, <uint64_t> 1 << (search.next & 63)
+        if search.seen[position >> 6] & bit:
             continue
-        search.seen[place >> 6] |= bit
-        key = key_of(distance_to(graph, point, place), place)
+        search.seen[position >> 6] |= bit
+        key = key_of(distance_to(graph, point, position), position)
         if found.count == count and key > ~found.keys[0]:
             continue
-        if condition == NULL or condition.accepts(condition.what, node_at(graph, place)):
+        if condition == NULL or condition.accepts(condition.what, node_at(graph, position)):
             _keep(found, key, count)
     return search.next != 0 and not search.is_stopped
 
 
 cdef void _shrink(Heap* heap) noexcept nogil:
-    if heap.room > KEPT_ROOM:
+    if heap.capacity > KEPT_CAPACITY:
         free(heap.keys)
-        heap.keys, heap.room = NULL, 0
+        heap.keys, heap.capacity = NULL, 0
 
 
 cdef void close_search(Search* search) noexcept nogil:
     """Frees the buffers of a large search. Small ones are kept for the next search."""
-    if search.seen_room > KEPT_ROOM:
+    if search.seen_capacity > KEPT_CAPACITY:
         free(search.seen)
-        search.seen, search.seen_room = NULL, 0
+        search.seen, search.seen_capacity = NULL, 0
     _shrink(&search.ahead)
     _shrink(&search.found)
 

@@ -15,5 +15,5 @@ cdef void leave_graph() noexcept nogil
 
 cdef bint hold_searches(const Graph* graph) noexcept nogil
 cdef void let_go_on(const Graph* graph) noexcept nogil
-cdef void node_moved(const Graph* graph, uint32_t place, uint32_t to) noexcept nogil
+cdef void node_moved(const Graph* graph, uint32_t position, uint32_t to) noexcept nogil
 cdef void last_goes(const Graph* graph) noexcept nogil

@@ -12,7 +12,7 @@ release the lock and let the writer take it before they acquire it again.
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from node.engine.vectors.search cimport Heap, make_seen_room, place_in, take_place
+from node.engine.vectors.search cimport Heap, make_seen_capacity, position_in, take_position
 
 
 cdef extern from "<pthread.h>" nogil:
@@ -100,51 +100,51 @@ cdef bint hold_searches(const Graph* graph) noexcept nogil:
 cdef void let_go_on(const Graph* graph) noexcept nogil:
     cdef Search* search = <Search*> graph.searches
     while search != NULL:
-        make_seen_room(search, graph.count)
+        make_seen_capacity(search, graph.count)
         search = search.other
     pthread_rwlock_unlock(&_graphs)
 
 
-cdef inline bint _is_seen(const Search* search, uint32_t place) noexcept nogil:
-    return search.seen[place >> 6] >> (place & 63) & 1
+cdef inline bint _is_seen(const Search* search, uint32_t position) noexcept nogil:
+    return search.seen[position >> 6] >> (position & 63) & 1
 
 
 cdef void _rename(Heap* heap, uint32_t one, uint32_t other, bint is_negated) noexcept nogil:
     """Swaps two node indices in a heap. This may reorder nodes at equal distance, which is harmless."""
-    cdef uint32_t flip = <uint32_t> -1 if is_negated else 0, place
+    cdef uint32_t flip = <uint32_t> -1 if is_negated else 0, position
     cdef size_t at
     for at in range(heap.count):
-        place = place_in(heap.keys[at]) ^ flip
-        if place == one or place == other:
+        position = position_in(heap.keys[at]) ^ flip
+        if position == one or position == other:
             heap.keys[at] ^= one ^ other
 
 
-cdef void node_moved(const Graph* graph, uint32_t place, uint32_t to) noexcept nogil:
+cdef void node_moved(const Graph* graph, uint32_t position, uint32_t to) noexcept nogil:
     """Updates the searches after two nodes have swapped indices."""
     cdef Search* search = <Search*> graph.searches
     cdef bint one, other
     while search != NULL:
-        make_seen_room(search, max(place, to) + 1)
-        one, other = _is_seen(search, place), _is_seen(search, to)
+        make_seen_capacity(search, max(position, to) + 1)
+        one, other = _is_seen(search, position), _is_seen(search, to)
         if one or other:
-            _rename(&search.ahead, place, to, False)
-            _rename(&search.found, place, to, True)
+            _rename(&search.ahead, position, to, False)
+            _rename(&search.found, position, to, True)
         if one != other:
-            search.seen[place >> 6] ^= <uint64_t> 1 << (place & 63)
+            search.seen[position >> 6] ^= <uint64_t> 1 << (position & 63)
             search.seen[to >> 6] ^= <uint64_t> 1 << (to & 63)
         if not one or not other:  # a scan must not skip a node that it has not seen yet
-            search.next = max(search.next, (max(place, to) if not one and not other else place if one else to) + 1)
+            search.next = max(search.next, (max(position, to) if not one and not other else position if one else to) + 1)
         search = search.other
 
 
 cdef void last_goes(const Graph* graph) noexcept nogil:
     """Removes the last node from all searches. Call this before removing it from the graph."""
     cdef Search* search = <Search*> graph.searches
-    cdef uint32_t place = graph.count - 1
+    cdef uint32_t position = graph.count - 1
     while search != NULL:
-        make_seen_room(search, graph.count)
-        if _is_seen(search, place):
-            search.seen[place >> 6] ^= <uint64_t> 1 << (place & 63)
-            take_place(&search.ahead, place, False)
-            take_place(&search.found, place, True)
+        make_seen_capacity(search, graph.count)
+        if _is_seen(search, position):
+            search.seen[position >> 6] ^= <uint64_t> 1 << (position & 63)
+            take_position(&search.ahead, position, False)
+            take_position(&search.found, position, True)
         search = search.other

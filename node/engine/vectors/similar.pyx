@@ -15,22 +15,22 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memmove, memset, strlen
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.doubles cimport parse_double
 from node.engine.memory cimport allocate
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport key_bytes, key_of
-from node.engine.request cimport MISSING, REFUSED, Key, Request
+from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.values cimport held
 from node.engine.vectors.common cimport Given, close_given, fits, make_point, read_given, read_vector_set
 from node.engine.vectors.filter cimport Filter, close_filter, is_met, read_filter
 from node.engine.vectors.nodes cimport Graph, Node, Point, attributes_of, node_at, restore
 from node.engine.vectors.search cimport (
-    Condition, Search, approach, begin_layer, begin_scan, close_search, distance_in, finish, follow, forget_search, place_in, scan,
+    Condition, Search, descend, begin_layer, begin_scan, close_search, distance_in, finish, follow, forget_search, position_in, scan,
 )
 from node.engine.vectors.shared cimport begin_shared, end_shared, enter_graph, leave_graph, let_change
 from node.engine.vectors.threads cimport Threads, Work
-from node.engine.vectors.value cimport VectorSet, find_member, place_of_member, vector_set
+from node.engine.vectors.value cimport VectorSet, find_member, position_of_member, vector_set
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, READONLY, RO, Flag, compiled
@@ -61,63 +61,63 @@ cdef const char* WRONG_FILTER = b"ERR syntax error in FILTER expression near: "
 # Options
 
 
-cdef bint _read_options(Request request, int word, Question* question) noexcept nogil:
-    """Parses VSIM's options from `word` on; False if the request is refused."""
+cdef bint _read_options(Request request, int arg, Question* question) noexcept nogil:
+    """Parses VSIM's options from `arg` on; False if the request is refused."""
     question.count, question.farthest = USUAL_COUNT, 2
-    while word < request.count:
-        if request.is_word(word, b"withscores"):
+    while arg < request.argc:
+        if request.arg_is(arg, b"withscores"):
             question.has_scores = True
-        elif request.is_word(word, b"withattribs"):
+        elif request.arg_is(arg, b"withattribs"):
             question.has_attributes = True
-        elif request.is_word(word, b"truth"):
+        elif request.arg_is(arg, b"truth"):
             question.is_exact = True
-        elif request.is_word(word, b"nothread"):
+        elif request.arg_is(arg, b"nothread"):
             question.stays = True
         else:
-            word += 1
-            if word == request.count or not _read_value(request, word, question):
-                request.refuse(b"ERR syntax error in VSIM command")
+            arg += 1
+            if arg == request.argc or not _read_value(request, arg, question):
+                request.reply_error(b"ERR syntax error in VSIM command")
                 return False
-        word += 1
+        arg += 1
     return True
 
 
-cdef bint _read_value(Request request, int word, Question* question) noexcept nogil:
-    """Parses argument `word` as the preceding option's value; False for an unknown option or a bad value."""
-    if request.is_word(word - 1, b"count"):
-        return _read_positive(request, word, INT64_MAX, &question.count, b"ERR invalid COUNT")
-    if request.is_word(word - 1, b"ef"):
-        return _read_positive(request, word, EFFORT_MAX, &question.effort, b"ERR invalid EF")
-    if request.is_word(word - 1, b"filter-ef"):
-        return _read_positive(request, word, INT64_MAX, &question.filter_effort, b"ERR invalid FILTER-EF")
-    if request.is_word(word - 1, b"filter"):
-        return _read_filter(request, word, question)
-    if not request.is_word(word - 1, b"epsilon"):
+cdef bint _read_value(Request request, int arg, Question* question) noexcept nogil:
+    """Parses argument `arg` as the preceding option's value; False for an unknown option or a bad value."""
+    if request.arg_is(arg - 1, b"count"):
+        return _read_positive(request, arg, INT64_MAX, &question.count, b"ERR invalid COUNT")
+    if request.arg_is(arg - 1, b"ef"):
+        return _read_positive(request, arg, EFFORT_MAX, &question.effort, b"ERR invalid EF")
+    if request.arg_is(arg - 1, b"filter-ef"):
+        return _read_positive(request, arg, INT64_MAX, &question.filter_effort, b"ERR invalid FILTER-EF")
+    if request.arg_is(arg - 1, b"filter"):
+        return _read_filter(request, arg, question)
+    if not request.arg_is(arg - 1, b"epsilon"):
         return False
-    if not parse_double(request.words[word], request.sizes[word], &question.farthest) or question.farthest <= 0:
-        request.refuse(b"ERR invalid EPSILON")
-    return not request.refusal.size
+    if not parse_double(request.argv[arg], request.sizes[arg], &question.farthest) or question.farthest <= 0:
+        request.reply_error(b"ERR invalid EPSILON")
+    return not request.error.size
 
 
-cdef bint _read_positive(Request request, int word, int64_t most, int64_t* number, const char* why) noexcept nogil:
-    if parse_integer(request.words[word], request.sizes[word], number) and 0 < number[0] <= most:
+cdef bint _read_positive(Request request, int arg, int64_t most, int64_t* number, const char* why) noexcept nogil:
+    if parse_integer(request.argv[arg], request.sizes[arg], number) and 0 < number[0] <= most:
         return True
-    request.refuse(why)
+    request.reply_error(why)
     return False
 
 
-cdef bint _read_filter(Request request, int word, Question* question) noexcept nogil:
+cdef bint _read_filter(Request request, int arg, Question* question) noexcept nogil:
     cdef size_t error
     cdef char* near
     close_filter(&question.filter)
     memset(&question.filter, 0, sizeof(Filter))
     question.has_filter = True
-    if read_filter(&question.filter, request.words[word], request.sizes[word], &error):
+    if read_filter(&question.filter, request.argv[arg], request.sizes[arg], &error):
         return True
-    request.refuse_word(WRONG_FILTER, word, b"")
-    near = request.refusal.start + strlen(WRONG_FILTER)
-    memmove(near, near + error, request.refusal.start + request.refusal.size - near - error)
-    request.refusal.size -= error
+    request.reply_error_with_arg(WRONG_FILTER, arg, b"")
+    near = request.error.start + strlen(WRONG_FILTER)
+    memmove(near, near + error, request.error.start + request.error.size - near - error)
+    request.error.size -= error
     return False
 
 
@@ -173,7 +173,7 @@ cdef void _look(const Graph* graph, Search* search, const Point* point, const Pl
         while scan(graph, search, point, plan.count, plan.asked):
             let_change()
     else:
-        start = approach(graph, point, 0, graph.top, 0)
+        start = descend(graph, point, 0, graph.top, 0)
         begin_layer(graph, search, point, start, plan.asked)
         while follow(graph, search, point, 0, plan.count, plan.asked):
             let_change()
@@ -189,7 +189,7 @@ cdef int _reply_found(Request request, const Graph* graph, const Search* search,
         distance = distance_in(search.found.keys[at])
         if distance / 2 > question.farthest:
             break
-        node = node_at(graph, place_in(search.found.keys[at]))
+        node = node_at(graph, position_in(search.found.keys[at]))
         request.reply_bulk(key_of(node.record), key_bytes(node.record))
         if is_map and question.has_scores and question.has_attributes:
             request.reply_length(c"*", 2)
@@ -212,23 +212,23 @@ cdef int _reply_found(Request request, const Graph* graph, const Search* search,
 cdef int _read_vector(Request request, const VectorSet* set, Given* given, Point* point) noexcept nogil:
     """Parses the query vector; returns the index of the next argument, or 0 if the request is refused."""
     cdef const char* member
-    cdef int word
+    cdef int arg
     given.vector = NULL
-    if request.is_word(2, b"ele"):
-        member = find_member(set, request.words[3], request.sizes[3])
+    if request.arg_is(2, b"ele"):
+        member = find_member(set, request.argv[3], request.sizes[3])
         if member == NULL:
-            return request.refuse(b"ERR element not found in set")
+            return request.reply_error(b"ERR element not found in set")
         given.dimensions = set.graph.dimensions
         given.vector = <float*> allocate(given.dimensions * sizeof(float))
         # Quantisation has changed the stored vector's length, so it must be restored and normalised again.
-        restore(&set.graph, place_of_member(member), given.vector)
-        word = 4
+        restore(&set.graph, position_of_member(member), given.vector)
+        arg = 4
     else:
-        word = read_given(request, 2, given, False)
-        if not word or not fits(request, set, given, True):
+        arg = read_given(request, 2, given, False)
+        if not arg or not fits(request, set, given, True):
             return 0
     make_point(set, given, point)
-    return word
+    return arg
 
 
 cdef int vsim(Request request) noexcept nogil:
@@ -238,15 +238,15 @@ cdef int vsim(Request request) noexcept nogil:
     cdef Point point
     cdef Plan plan
     cdef Graph* graph
-    cdef int word, found = read_vector_set(request, &key, 1)
+    cdef int arg, found = read_vector_set(request, &key, 1)
     if found == MISSING:
         return request.reply(b"*0\r\n", 4)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     memset(&question, 0, sizeof(Question))
     graph = &vector_set(key.record).graph
-    word = _read_vector(request, vector_set(key.record), &given, &point)
-    if word and _read_options(request, word, &question):
+    arg = _read_vector(request, vector_set(key.record), &given, &point)
+    if arg and _read_options(request, arg, &question):
         _make_plan(graph, &question, &plan)
         if not question.stays and _is_long(graph, &plan):
             request.waits = True
@@ -293,7 +293,7 @@ cdef class LongSearch:
     """A search that can run in any thread. All methods but `run` and `stop` are for the command thread."""
 
     cdef object _value  # keeps the set alive if its key is deleted
-    cdef list _words  # the request's arguments, which the filter points into
+    cdef list _args  # the request's arguments, which the filter points into
     cdef Task _task
 
     def run(self):
@@ -340,17 +340,17 @@ cdef void _begin_long(const Key* key, const Question* question, const Given* giv
     _begun = search
 
 
-def begun_search(list words not None):
-    """The search of the VSIM that has just blocked its client. `words` are that command's arguments."""
+def begun_search(list argv not None):
+    """The search of the VSIM that has just blocked its client. `argv` are that command's arguments."""
     global _begun
     cdef LongSearch search = _begun
     _begun = None
-    search._words = words
+    search._args = argv
     return search
 
 
 compiled(
-    whole(vsim), b"VSIM", "Returns the members of a vector set that are most similar to a vector or to another member.",
+    engine_handler(vsim), b"VSIM", "Returns the members of a vector set that are most similar to a vector or to another member.",
     arity=-4, since="8.0.0", flags=READONLY | Flag.MODULE, keys=[key_at(1, RO | ACCESS)], group="module", categories=[],
     complexity="O(log N), N: members", waits=True,
 )

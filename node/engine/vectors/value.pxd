@@ -10,7 +10,7 @@ from node.engine.values cimport Type, Value
 from node.engine.vectors.nodes cimport Graph, Node, Point, node_at
 
 cdef enum:
-    PLACE_BYTES = 4
+    POSITION_BYTES = 4
     MATRIX_MAX = 1 << 27  # maximum numbers in the projection matrix (REDUCE) that a file stores
 
 
@@ -36,19 +36,19 @@ cdef inline VectorSet* vector_set(const char* record) noexcept nogil:
     return <VectorSet*> big_value(record)
 
 
-cdef inline uint32_t place_of_member(const char* member) noexcept nogil:
+cdef inline uint32_t position_of_member(const char* member) noexcept nogil:
     """The node index stored in a member's record."""
-    cdef uint32_t place
-    memcpy(&place, value_of(member), PLACE_BYTES)
-    return place
+    cdef uint32_t position
+    memcpy(&position, value_of(member), POSITION_BYTES)
+    return position
 
 
 cdef inline Node* node_of(const VectorSet* set, const char* member) noexcept nogil:
-    return node_at(&set.graph, place_of_member(member))
+    return node_at(&set.graph, position_of_member(member))
 
 
 cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dimensions, uint32_t links_max) noexcept nogil
-cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t place) noexcept nogil
+cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t position) noexcept nogil
 cdef char* find_member(const VectorSet* set, const char* name, size_t size) noexcept nogil
 cdef bint add_vector(
     VectorSet* set, const char* name, size_t size, const Point* point, float length, size_t effort

@@ -2,7 +2,7 @@
 """Vector sets: each member has a vector and, optionally, attributes in JSON.
 
 A set is always a big value: a table of its members, their alphabetical order, and the graph of their vectors.
-A member's record holds the index (`place`) of its node in the graph. The node holds the attributes and points
+A member's record holds the index (`position`) of its node in the graph. The node holds the attributes and points
 back to the record, so a record never moves.
 
 Vectors can be reduced to fewer dimensions with the signs of a Hadamard matrix, as in Redis. Output i is the
@@ -48,9 +48,9 @@ cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dim
 # Members
 
 
-cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t place) noexcept nogil:
+cdef char* new_member(VectorSet* set, const char* name, size_t size, uint32_t position) noexcept nogil:
     """Adds a new member and returns its record. The caller adds its node afterwards."""
-    cdef char* member = new_record(name, size, STRING, <const char*> &place, PLACE_BYTES, 0, NULL)
+    cdef char* member = new_record(name, size, STRING, <const char*> &position, POSITION_BYTES, 0, NULL)
     insert(&set.table, member, hash_of(name, size))
     add_entry(&set.ranking, member, 0)
     return member
@@ -67,26 +67,26 @@ cdef bint add_vector(
 ) noexcept nogil:
     """Sets a member's vector, given in the graph's form; True if the member is new. `effort` is EF."""
     cdef char* member = find_member(set, name, size)
-    cdef uint32_t place = 0
+    cdef uint32_t position = 0
     cdef Attributes* attributes = NULL
     cdef bint is_new = member == NULL, is_shared
     if is_new:
-        member = new_member(set, name, size, place)
+        member = new_member(set, name, size, position)
     else:
-        place = place_of_member(member)
+        position = position_of_member(member)
         if (
-            memcmp(vector_at(&set.graph, place), point.vector, set.graph.vector_bytes) == 0
-            and peak_at(&set.graph, place) == point.peak
+            memcmp(vector_at(&set.graph, position), point.vector, set.graph.vector_bytes) == 0
+            and peak_at(&set.graph, position) == point.peak
         ):
-            node_at(&set.graph, place).length = length
+            node_at(&set.graph, position).length = length
             return False
     is_shared = hold_searches(&set.graph)
     if not is_new:
-        attributes = node_at(&set.graph, place).attributes
-        node_at(&set.graph, place).attributes = NULL
-        remove_node(&set.graph, place)
-    place = add_node(&set.graph, &_search, point, length, member, effort)
-    node_at(&set.graph, place).attributes = attributes
+        attributes = node_at(&set.graph, position).attributes
+        node_at(&set.graph, position).attributes = NULL
+        remove_node(&set.graph, position)
+    position = add_node(&set.graph, &_search, point, length, member, effort)
+    node_at(&set.graph, position).attributes = attributes
     if is_shared:
         let_go_on(&set.graph)
     close_search(&_search)
@@ -102,7 +102,7 @@ cdef bint remove_vector(VectorSet* set, const char* name, size_t size) noexcept 
     is_shared = hold_searches(&set.graph)
     take_entry(&set.ranking, member, 0)
     set.attribute_count -= node_of(set, member).attributes != NULL
-    remove_node(&set.graph, place_of_member(member))
+    remove_node(&set.graph, position_of_member(member))
     free_record(member)
     if is_shared:
         let_go_on(&set.graph)
@@ -173,12 +173,12 @@ cdef size_t _length(const char* record) noexcept nogil:
 cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
     """Measures up to `samples` members and extrapolates to the rest."""
     cdef const VectorSet* set = <const VectorSet*> value
-    cdef size_t total = 0, seen = 0, bucket = 0, place = 0
-    cdef const char* record = following(&set.table, &bucket, &place)
+    cdef size_t total = 0, seen = 0, bucket = 0, position = 0
+    cdef const char* record = following(&set.table, &bucket, &position)
     while record != NULL and (seen < samples or not samples):
         total += record_bytes(record) + attributes_bytes(node_of(set, record))
         seen += 1
-        record = following(&set.table, &bucket, &place)
+        record = following(&set.table, &bucket, &position)
     if seen:
         total = <size_t> (<double> total / seen * set.table.count)
     if set.matrix != NULL:
@@ -193,21 +193,21 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef Entry* entries = <Entry*> allocate(max(set.ranking.count, 1) * sizeof(Entry))
     cdef const char* record
     cdef char* copied
-    cdef Place place
+    cdef Place position
     cdef Py_ssize_t rank
     if set.matrix != NULL:
         other.matrix = <float*> allocate(matrix_bytes)
         memcpy(other.matrix, set.matrix, matrix_bytes)
     other.attribute_count = set.attribute_count
     copy_graph(&set.graph, &other.graph)
-    place.chunk = place.at = 0
+    position.chunk = position.at = 0
     for rank in range(set.ranking.count):
-        record = entry_in(&set.ranking, &place).record
-        copied = changed_record(record, STRING, value_of(record), PLACE_BYTES)
+        record = entry_in(&set.ranking, &position).record
+        copied = changed_record(record, STRING, value_of(record), POSITION_BYTES)
         insert(&other.table, copied, hash_of(key_of(record), key_bytes(record)))
         node_of(other, copied).record = copied
         entries[rank].score, entries[rank].record = 0, copied
-        move_on(&set.ranking, &place)
+        move_on(&set.ranking, &position)
     fill(&other.ranking, entries, set.ranking.count)
     free(entries)
     return &other.head

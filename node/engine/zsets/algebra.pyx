@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcpy
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.doubles cimport parse_double
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
@@ -48,7 +48,7 @@ cdef struct Source:  # a set with its weight
     bint counts  # AGGREGATE COUNT: each member has the score 1
     Py_ssize_t size
     double weight
-    int place  # original index among the sources
+    int position  # original index among the sources
 
 
 cdef struct Members:  # iterates over the members of a source
@@ -75,7 +75,7 @@ cdef bint _read_operands(Request request, Operands* operands, int numkeys_at, in
     Call `_close` in either case.
     """
     cdef int64_t numkeys
-    cdef int nth, word = numkeys_at + 1
+    cdef int nth, arg = numkeys_at + 1
     cdef Key key
     cdef Source* source
     operands.sources, operands.count = NULL, 0
@@ -83,59 +83,59 @@ cdef bint _read_operands(Request request, Operands* operands, int numkeys_at, in
     if not request.integer(numkeys_at, &numkeys):
         return False
     if numkeys < 1:
-        request.refuse(none)
+        request.reply_error(none)
         return False
-    if numkeys > request.count - word:
-        request.refuse_syntax()
+    if numkeys > request.argc - arg:
+        request.reply_syntax_error()
         return False
     operands.sources = <Source*> allocate(numkeys * sizeof(Source))
     for nth in range(<int> numkeys):
         source = &operands.sources[nth]
         source.record, source.is_plain, source.counts = NULL, False, False
-        source.size, source.weight, source.place = 0, 1, nth
+        source.size, source.weight, source.position = 0, 1, nth
         operands.count += 1
-        if request.read(&key, word + nth):
+        if request.read(&key, arg + nth):
             source.record, source.is_plain = key.record, is_set(key.record)
             if not source.is_plain and not is_zset(key.record):
-                request.refuse_type()
+                request.reply_wrong_type()
                 return False
             source.size = set_length(key.record) if source.is_plain else zset_length(key.record)
-    return _read_options(request, operands, word + <int> numkeys, options)
+    return _read_options(request, operands, arg + <int> numkeys, options)
 
 
-cdef bint _read_options(Request request, Operands* operands, int word, int options) noexcept nogil:
+cdef bint _read_options(Request request, Operands* operands, int arg, int options) noexcept nogil:
     cdef int nth
-    while word < request.count:
-        if options & WEIGHTS and word + operands.count < request.count and request.is_word(word, b"weights"):
+    while arg < request.argc:
+        if options & WEIGHTS and arg + operands.count < request.argc and request.arg_is(arg, b"weights"):
             for nth in range(operands.count):
-                word += 1
-                if not parse_double(request.words[word], request.sizes[word], &operands.sources[nth].weight):
-                    request.refuse(b"ERR weight value is not a float")
+                arg += 1
+                if not parse_double(request.argv[arg], request.sizes[arg], &operands.sources[nth].weight):
+                    request.reply_error(b"ERR weight value is not a float")
                     return False
-        elif options & WEIGHTS and word + 1 < request.count and request.is_word(word, b"aggregate"):
-            word += 1
+        elif options & WEIGHTS and arg + 1 < request.argc and request.arg_is(arg, b"aggregate"):
+            arg += 1
             for nth in range(operands.count):
-                operands.sources[nth].counts = request.is_word(word, b"count")
-            if request.is_word(word, b"sum") or request.is_word(word, b"count"):
+                operands.sources[nth].counts = request.arg_is(arg, b"count")
+            if request.arg_is(arg, b"sum") or request.arg_is(arg, b"count"):
                 operands.aggregate = SUM
-            elif request.is_word(word, b"min"):
+            elif request.arg_is(arg, b"min"):
                 operands.aggregate = MIN
-            elif request.is_word(word, b"max"):
+            elif request.arg_is(arg, b"max"):
                 operands.aggregate = MAX
             else:
-                request.refuse_syntax()
+                request.reply_syntax_error()
                 return False
-        elif options & WITHSCORES and request.is_word(word, b"withscores"):
+        elif options & WITHSCORES and request.arg_is(arg, b"withscores"):
             operands.form = WITH_SCORES
-        elif options & LIMIT and word + 1 < request.count and request.is_word(word, b"limit"):
-            word += 1
-            if not parse_integer(request.words[word], request.sizes[word], &operands.limit) or operands.limit < 0:
-                request.refuse(b"ERR LIMIT can't be negative")
+        elif options & LIMIT and arg + 1 < request.argc and request.arg_is(arg, b"limit"):
+            arg += 1
+            if not parse_integer(request.argv[arg], request.sizes[arg], &operands.limit) or operands.limit < 0:
+                request.reply_error(b"ERR LIMIT can't be negative")
                 return False
         else:
-            request.refuse_syntax()
+            request.reply_syntax_error()
             return False
-        word += 1
+        arg += 1
     return True
 
 
@@ -148,7 +148,7 @@ cdef int _compare_sizes(const void* one, const void* other) noexcept nogil:
     cdef const Source* second = <const Source*> other
     if first.size != second.size:
         return -1 if first.size < second.size else 1
-    return first.place - second.place
+    return first.position - second.position
 
 
 cdef void _sort(Operands* operands) noexcept nogil:
@@ -403,33 +403,33 @@ INTERSECTION = "O(N K + M log M), N: members of the smallest of K sets, M: membe
 DIFFERENCE = "O(N K + M log M), N: members of the first of K sets, M: members of the result"
 
 compiled(
-    whole(zunion), b"ZUNION", "Returns the union of several sorted sets, with each member's scores added up.",
+    engine_handler(zunion), b"ZUNION", "Returns the union of several sorted sets, with each member's scores added up.",
     arity=-3, since="6.2.0", complexity=UNION, **READS,
 )
 compiled(
-    whole(zunionstore), b"ZUNIONSTORE",
+    engine_handler(zunionstore), b"ZUNIONSTORE",
     "Stores what ZUNION would return as a sorted set; returns how many members it has.",
     arity=-4, since="2.0.0", complexity=UNION, **STORES,
 )
 compiled(
-    whole(zinter), b"ZINTER", "Returns the members that several sorted sets have in common, with their scores added up.",
+    engine_handler(zinter), b"ZINTER", "Returns the members that several sorted sets have in common, with their scores added up.",
     arity=-3, since="6.2.0", complexity=INTERSECTION, **READS,
 )
 compiled(
-    whole(zinterstore), b"ZINTERSTORE",
+    engine_handler(zinterstore), b"ZINTERSTORE",
     "Stores what ZINTER would return as a sorted set; returns how many members it has.",
     arity=-4, since="2.0.0", complexity=INTERSECTION, **STORES,
 )
 compiled(
-    whole(zintercard), b"ZINTERCARD",
+    engine_handler(zintercard), b"ZINTERCARD",
     "Counts the members that several sorted sets have in common, up to an optional limit.",
     arity=-3, since="7.0.0", complexity="O(N K), N: members of the smallest of K sets", **READS,
 )
 compiled(
-    whole(zdiff), b"ZDIFF", "Returns the members of the first sorted set that are in none of the others.",
+    engine_handler(zdiff), b"ZDIFF", "Returns the members of the first sorted set that are in none of the others.",
     arity=-3, since="6.2.0", complexity=DIFFERENCE, **READS,
 )
 compiled(
-    whole(zdiffstore), b"ZDIFFSTORE", "Stores what ZDIFF would return as a sorted set; returns how many members it has.",
+    engine_handler(zdiffstore), b"ZDIFFSTORE", "Stores what ZDIFF would return as a sorted set; returns how many members it has.",
     arity=-4, since="6.2.0", complexity=DIFFERENCE, **STORES,
 )

@@ -12,7 +12,7 @@ from libc.stdint cimport INT64_MAX, int64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.counts cimport signed_count
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.memory cimport allocate, free
@@ -20,7 +20,7 @@ from node.engine.numbers cimport is_whole, parse_integer, write_integer
 from node.engine.random cimport below
 from node.engine.popping cimport Wanted, read_wanted
 from node.engine.records cimport double_of, is_big, key_bytes, key_of
-from node.engine.request cimport FOUND, MISSING, REFUSED, Key, Request
+from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
 from node.engine.table cimport Table
 from node.engine.zsets.common cimport (
@@ -49,30 +49,30 @@ cdef enum:
 # ZADD
 
 
-cdef int _option(Request request, int word) noexcept nogil:
-    if request.sizes[word] > 4:
+cdef int _option(Request request, int arg) noexcept nogil:
+    if request.sizes[arg] > 4:
         return 0
-    if request.is_word(word, b"nx"):
+    if request.arg_is(arg, b"nx"):
         return NX
-    if request.is_word(word, b"xx"):
+    if request.arg_is(arg, b"xx"):
         return XX
-    if request.is_word(word, b"gt"):
+    if request.arg_is(arg, b"gt"):
         return GT
-    if request.is_word(word, b"lt"):
+    if request.arg_is(arg, b"lt"):
         return LT
-    if request.is_word(word, b"ch"):
+    if request.arg_is(arg, b"ch"):
         return CH
-    return INCR if request.is_word(word, b"incr") else 0
+    return INCR if request.arg_is(arg, b"incr") else 0
 
 
 cdef bint _fit(Request request, int options, int count) noexcept nogil:
     """Whether the options are compatible; if not, refuses the request."""
     if options & NX and options & XX:
-        request.refuse(b"ERR XX and NX options at the same time are not compatible")
+        request.reply_error(b"ERR XX and NX options at the same time are not compatible")
     elif (options & GT and options & (NX | LT)) or (options & LT and options & NX):
-        request.refuse(b"ERR GT, LT, and/or NX options at the same time are not compatible")
+        request.reply_error(b"ERR GT, LT, and/or NX options at the same time are not compatible")
     elif options & INCR and count > 1:
-        request.refuse(b"ERR INCR option supports a single increment-element pair")
+        request.reply_error(b"ERR INCR option supports a single increment-element pair")
     else:
         return True
     return False
@@ -100,10 +100,10 @@ cdef int _add(Request request, int options) noexcept nogil:
     while option:
         options |= option
         at += 1
-        option = _option(request, at) if at < request.count else 0
-    count = (request.count - at) // 2
-    if not count or (request.count - at) & 1:
-        return request.refuse_syntax()
+        option = _option(request, at) if at < request.argc else 0
+    count = (request.argc - at) // 2
+    if not count or (request.argc - at) & 1:
+        return request.reply_syntax_error()
     if options and not _fit(request, options, count):
         return 0
     scores = &on_stack[0] if count <= ON_STACK else <double*> allocate(count * sizeof(double))
@@ -127,7 +127,7 @@ cdef void set_scores(
     cdef size_t size
     cdef double old = 0
     cdef bint is_there
-    if found == REFUSED:
+    if found == FAILED:
         return
     if found == MISSING:
         if options & XX:
@@ -147,7 +147,7 @@ cdef void set_scores(
         _increment(request, &key, first, scores[0], options)
         return
     for nth in range(count):
-        text, size = request.words[first + step * nth], request.sizes[first + step * nth]
+        text, size = request.argv[first + step * nth], request.sizes[first + step * nth]
         if options & ~CH:
             is_there = find_score(key.record, text, size, &old)
             if not _is_wanted(is_there, old, scores[nth], options):
@@ -169,7 +169,7 @@ cdef bint _create_small(Request request, Key* key, int first, int step, int coun
     if count > min(<int64_t> FEW, request.db.small.zset_entries):
         return False
     for nth in range(count):
-        member.text, member.size, member.score = request.words[first + step * nth], request.sizes[first + step * nth], scores[nth]
+        member.text, member.size, member.score = request.argv[first + step * nth], request.sizes[first + step * nth], scores[nth]
         if <int64_t> member.size > request.db.small.zset_value:
             return False
         rank = nth
@@ -188,9 +188,9 @@ cdef bint _create_small(Request request, Key* key, int first, int step, int coun
     return True
 
 
-cdef void _increment(Request request, Key* key, int word, double increment, int options) noexcept nogil:
-    cdef const char* text = request.words[word]
-    cdef size_t size = request.sizes[word]
+cdef void _increment(Request request, Key* key, int arg, double increment, int options) noexcept nogil:
+    cdef const char* text = request.argv[arg]
+    cdef size_t size = request.sizes[arg]
     cdef double old = 0, score = increment
     cdef bint is_there = find_score(key.record, text, size, &old)
     if is_there:
@@ -199,7 +199,7 @@ cdef void _increment(Request request, Key* key, int word, double increment, int 
             request.reply_null()
             return
     if isnan(score):
-        request.refuse(b"ERR resulting score is not a number (NaN)")
+        request.reply_error(b"ERR resulting score is not a number (NaN)")
         return
     if not _is_wanted(is_there, old, score, options):
         request.reply_null()
@@ -214,12 +214,12 @@ cdef void _increment(Request request, Key* key, int word, double increment, int 
 
 cdef int zrem(Request request) noexcept nogil:
     cdef Key key
-    cdef int word, removed = 0, found = find_zset(request, &key, 1)
-    if found == REFUSED:
+    cdef int arg, removed = 0, found = find_zset(request, &key, 1)
+    if found == FAILED:
         return 0
     if found == FOUND:
-        for word in range(2, request.count):
-            removed += remove_member(&key, request.words[word], request.sizes[word])
+        for arg in range(2, request.argc):
+            removed += remove_member(&key, request.argv[arg], request.sizes[arg])
         if removed:
             request.changed(&key, c"z", b"zrem")
             drop_if_empty(request, &key)
@@ -229,13 +229,13 @@ cdef int zrem(Request request) noexcept nogil:
 cdef int zcard(Request request) noexcept nogil:
     cdef Key key
     cdef int found = read_zset(request, &key, 1)
-    return 0 if found == REFUSED else request.reply_integer(zset_length(key.record) if found else 0)
+    return 0 if found == FAILED else request.reply_integer(zset_length(key.record) if found else 0)
 
 
-cdef void _reply_score(Request request, const char* record, int word) noexcept nogil:
-    """Replies with the score of the member in argument `word`. `record` is NULL for a missing key."""
+cdef void _reply_score(Request request, const char* record, int arg) noexcept nogil:
+    """Replies with the score of the member in argument `arg`. `record` is NULL for a missing key."""
     cdef double score
-    if record != NULL and find_score(record, request.words[word], request.sizes[word], &score):
+    if record != NULL and find_score(record, request.argv[arg], request.sizes[arg], &score):
         request.reply_double(score)
     else:
         request.reply_null()
@@ -243,18 +243,18 @@ cdef void _reply_score(Request request, const char* record, int word) noexcept n
 
 cdef int zscore(Request request) noexcept nogil:
     cdef Key key
-    if read_zset(request, &key, 1) != REFUSED:
+    if read_zset(request, &key, 1) != FAILED:
         _reply_score(request, key.record, 2)
     return 0
 
 
 cdef int zmscore(Request request) noexcept nogil:
     cdef Key key
-    cdef int word
-    if read_zset(request, &key, 1) != REFUSED:
-        request.reply_length(c"*", request.count - 2)
-        for word in range(2, request.count):
-            _reply_score(request, key.record, word)
+    cdef int arg
+    if read_zset(request, &key, 1) != FAILED:
+        request.reply_length(c"*", request.argc - 2)
+        for arg in range(2, request.argc):
+            _reply_score(request, key.record, arg)
     return 0
 
 
@@ -262,19 +262,19 @@ cdef int _reply_rank(Request request, bint reverse) noexcept nogil:
     cdef Key key
     cdef double score
     cdef Py_ssize_t rank
-    cdef bint with_score = request.count == 4
+    cdef bint with_score = request.argc == 4
     cdef int found
-    if request.count > 4:
-        return request.refuse(
+    if request.argc > 4:
+        return request.reply_error(
             b"ERR wrong number of arguments for 'zrevrank' command" if reverse
             else b"ERR wrong number of arguments for 'zrank' command"
         )
-    if with_score and not request.is_word(3, b"withscore"):
-        return request.refuse_syntax()
+    if with_score and not request.arg_is(3, b"withscore"):
+        return request.reply_syntax_error()
     found = read_zset(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    rank = find_rank(key.record, request.words[2], request.sizes[2], &score) if found else -1
+    rank = find_rank(key.record, request.argv[2], request.sizes[2], &score) if found else -1
     if rank < 0:
         return request.reply_null_array() if with_score else request.reply_null()
     if with_score:
@@ -298,19 +298,19 @@ cdef int zrandmember(Request request) noexcept nogil:
     cdef Key key
     cdef Member member
     cdef int64_t count = 1
-    cdef bint with_scores = request.count == 4 and request.is_word(3, b"withscores")
+    cdef bint with_scores = request.argc == 4 and request.arg_is(3, b"withscores")
     cdef int found
-    if request.count > 2:
+    if request.argc > 2:
         if not signed_count(request, 2, &count):
             return 0
-        if request.count > 3 and not with_scores:
-            return request.refuse_syntax()
+        if request.argc > 3 and not with_scores:
+            return request.reply_syntax_error()
         if with_scores and not -INT64_MAX // 2 <= count <= INT64_MAX // 2:
-            return request.refuse(b"ERR value is out of range")
+            return request.reply_error(b"ERR value is out of range")
     found = read_zset(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
-    if request.count == 2:
+    if request.argc == 2:
         if not found:
             return request.reply_null()
         random_member(key.record, &member, below(&request.random, zset_length(key.record)))
@@ -318,7 +318,7 @@ cdef int zrandmember(Request request) noexcept nogil:
     if not found or not count:
         return request.reply(b"*0\r\n", 4)
     if count < -REPEATS_MAX:
-        return request.refuse(b"ERR value is out of range")
+        return request.reply_error(b"ERR value is out of range")
     if count < 0:
         request.reply_length(c"*", -count * (2 if with_scores and request.version == 2 else 1))
         while count:
@@ -383,7 +383,7 @@ cdef int zscan(Request request) noexcept nogil:
     cdef Member member
     cdef Records found
     cdef const Table* table = NULL
-    cdef size_t place, replied = 0, at
+    cdef size_t position, replied = 0, at
     cdef char[DOUBLE_BYTES_MAX] digits
     cdef int there
     if not read_cursor(request, 2, &scan):
@@ -393,7 +393,7 @@ cdef int zscan(Request request) noexcept nogil:
         table = &big_zset(key.record).table
     if not begin_scan(request, there, table, b"noscores", &scan, &found):
         return 0
-    place = request.out_bytes
+    position = request.out_bytes
     for at in range(found.size):
         if is_wanted(request, &scan, key_of(found.records[at]), key_bytes(found.records[at])):
             request.reply_bulk(key_of(found.records[at]), key_bytes(found.records[at]))
@@ -411,7 +411,7 @@ cdef int zscan(Request request) noexcept nogil:
                 if not scan.no_values:
                     request.reply_bulk(digits, write_double(digits, member.score))
                     replied += 1
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
     return 0
 
 
@@ -435,18 +435,18 @@ cdef int _pop(Request request, bint least) noexcept nogil:
     cdef Key key
     cdef int64_t count = 1
     cdef int found
-    if request.count > 3:
-        return request.refuse_syntax()
-    if request.count == 3 and (
-        not parse_integer(request.words[2], request.sizes[2], &count) or count < 0
+    if request.argc > 3:
+        return request.reply_syntax_error()
+    if request.argc == 3 and (
+        not parse_integer(request.argv[2], request.sizes[2], &count) or count < 0
     ):
-        return request.refuse(b"ERR value is out of range, must be positive")
+        return request.reply_error(b"ERR value is out of range, must be positive")
     found = find_zset(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if not found or not count:
         return request.reply(b"*0\r\n", 4)
-    if request.count == 2 and request.version > 2:
+    if request.argc == 2 and request.version > 2:
         _take_one(request, &key, least)
     else:
         _take(request, &key, least, count, WITH_SCORES)
@@ -461,7 +461,7 @@ cdef void _take_one(Request request, Key* key, bint least) noexcept nogil:
     span.start = 0 if least else size - 1
     span.stop = span.start + 1
     random_member(key.record, &member, span.start)
-    if request.count == 2:
+    if request.argc == 2:
         request.reply(b"*2\r\n", 4)
     request.reply_bulk(member.text, member.size)
     request.reply_double(member.score)
@@ -478,31 +478,31 @@ cdef int zpopmax(Request request) noexcept nogil:
     return _pop(request, False)
 
 
-cdef void _retell(Request request, Key* key, bint least, int64_t count) noexcept nogil:
+cdef void _rewrite(Request request, Key* key, bint least, int64_t count) noexcept nogil:
     """Propagates the pop as ZPOPMIN or ZPOPMAX. If `count` is 0, the command has no count argument."""
     cdef char[20] digits
-    request.retell(3 if count else 2)
-    request.retell_word(b"ZPOPMIN" if least else b"ZPOPMAX", 7)
-    request.retell_word(key.name, key.size)
+    request.rewrite(3 if count else 2)
+    request.rewrite_arg(b"ZPOPMIN" if least else b"ZPOPMAX", 7)
+    request.rewrite_arg(key.name, key.size)
     if count:
-        request.retell_word(digits, write_integer(digits, count))
+        request.rewrite_arg(digits, write_integer(digits, count))
 
 
 cdef bint _pop_first(Request request, const Wanted* wanted) noexcept nogil:
     """Pops from the first set that exists; False if there is none."""
     cdef Key key
-    cdef int word, found
+    cdef int arg, found
     cdef int64_t count
-    for word in range(wanted.first, wanted.end):
-        found = find_zset(request, &key, word)
-        if found == REFUSED:
+    for arg in range(wanted.first, wanted.end):
+        found = find_zset(request, &key, arg)
+        if found == FAILED:
             return True
         if found:
             count = min(wanted.count, <int64_t> zset_length(key.record))
             request.reply(b"*2\r\n", 4)
             request.reply_bulk(key.name, key.size)
             _take(request, &key, wanted.from_start, count, PAIRS)
-            _retell(request, &key, wanted.from_start, count)
+            _rewrite(request, &key, wanted.from_start, count)
             return True
     return False
 
@@ -526,18 +526,18 @@ cdef int bzmpop(Request request) noexcept nogil:
 
 cdef int _pop_or_wait(Request request, bint least) noexcept nogil:
     cdef Key key
-    cdef int word, found
-    if not request.may_wait_s(request.count - 1):
+    cdef int arg, found
+    if not request.may_wait_s(request.argc - 1):
         return 0
-    for word in range(1, request.count - 1):
-        found = find_zset(request, &key, word)
-        if found == REFUSED:
+    for arg in range(1, request.argc - 1):
+        found = find_zset(request, &key, arg)
+        if found == FAILED:
             return 0
         if found:
             request.reply(b"*3\r\n", 4)
             request.reply_bulk(key.name, key.size)
             _take_one(request, &key, least)
-            _retell(request, &key, least, 0)
+            _rewrite(request, &key, least, 0)
             return 0
     request.waits = True
     return 0
@@ -559,79 +559,79 @@ READS = [key_at(1, RO | ACCESS)]
 TAKES = RW | ACCESS | DELETE
 
 compiled(
-    whole(zadd), b"ZADD", "Adds members with scores to a sorted set, or updates the scores of existing members.",
+    engine_handler(zadd), b"ZADD", "Adds members with scores to a sorted set, or updates the scores of existing members.",
     arity=-4, since="1.2.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
     complexity="O(M log N), M: members given", **OF_ZSETS,
 )
 compiled(
-    whole(zincrby), b"ZINCRBY", "Adds to the score of a member of a sorted set; a missing member starts at 0.",
+    engine_handler(zincrby), b"ZINCRBY", "Adds to the score of a member of a sorted set; a missing member starts at 0.",
     arity=4, since="1.2.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | ACCESS | UPDATE)],
     complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(zrem), b"ZREM", "Removes members from a sorted set; returns how many were removed.",
+    engine_handler(zrem), b"ZREM", "Removes members from a sorted set; returns how many were removed.",
     arity=-3, since="1.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)],
     complexity="O(M log N), M: members given", **OF_ZSETS,
 )
 compiled(
-    whole(zcard), b"ZCARD", "Returns how many members a sorted set has, or 0 if the key is missing.",
+    engine_handler(zcard), b"ZCARD", "Returns how many members a sorted set has, or 0 if the key is missing.",
     arity=2, since="1.2.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_ZSETS,
 )
 compiled(
-    whole(zscore), b"ZSCORE", "Returns the score of a member of a sorted set.",
+    engine_handler(zscore), b"ZSCORE", "Returns the score of a member of a sorted set.",
     arity=3, since="1.2.0", flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ZSETS,
 )
 compiled(
-    whole(zmscore), b"ZMSCORE", "Returns the scores of members of a sorted set; null for a missing member.",
+    engine_handler(zmscore), b"ZMSCORE", "Returns the scores of members of a sorted set; null for a missing member.",
     arity=-3, since="6.2.0", flags=READONLY | FAST, keys=READS, complexity="O(M), M: members given", **OF_ZSETS,
 )
 compiled(
-    whole(zrank), b"ZRANK", "Returns the rank of a member in a sorted set, counted from the lowest score.",
+    engine_handler(zrank), b"ZRANK", "Returns the rank of a member in a sorted set, counted from the lowest score.",
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(zrevrank), b"ZREVRANK", "Returns the rank of a member in a sorted set, counted from the highest score.",
+    engine_handler(zrevrank), b"ZREVRANK", "Returns the rank of a member in a sorted set, counted from the highest score.",
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(zrandmember), b"ZRANDMEMBER", "Returns random members of a sorted set; they are distinct unless the count is negative.",
+    engine_handler(zrandmember), b"ZRANDMEMBER", "Returns random members of a sorted set; they are distinct unless the count is negative.",
     arity=-2, since="6.2.0", flags=READONLY, keys=READS, complexity="O(M), M: members returned",
     tips=["nondeterministic_output"], **OF_ZSETS,
 )
 compiled(
-    whole(zscan), b"ZSCAN", "Returns a batch of a sorted set's members, optionally with scores, and the cursor for the next call.",
+    engine_handler(zscan), b"ZSCAN", "Returns a batch of a sorted set's members, optionally with scores, and the cursor for the next call.",
     arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",
     tips=["nondeterministic_output"], **OF_ZSETS,
 )
 compiled(
-    whole(zpopmin), b"ZPOPMIN", "Removes and returns the members of a sorted set with the lowest scores.",
+    engine_handler(zpopmin), b"ZPOPMIN", "Removes and returns the members of a sorted set with the lowest scores.",
     arity=-2, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)],
     complexity="O(M log N), M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(zpopmax), b"ZPOPMAX", "Removes and returns the members of a sorted set with the highest scores.",
+    engine_handler(zpopmax), b"ZPOPMAX", "Removes and returns the members of a sorted set with the highest scores.",
     arity=-2, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)],
     complexity="O(M log N), M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(zmpop), b"ZMPOP", "Removes and returns members from either end of the first non-empty sorted set.",
+    engine_handler(zmpop), b"ZMPOP", "Removes and returns members from either end of the first non-empty sorted set.",
     arity=-4, since="7.0.0", flags=WRITE, keys=[counted_keys(1, TAKES)],
     complexity="O(K) + O(M log N), K: keys given, M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(bzmpop), b"BZMPOP",
+    engine_handler(bzmpop), b"BZMPOP",
     "Removes and returns members from either end of the first non-empty sorted set; blocks while all are empty.",
     arity=-5, since="7.0.0", flags=WRITE | BLOCKING, keys=[counted_keys(2, TAKES)], takes=b"zset",
     complexity="O(K) + O(M log N), K: keys given, M: members removed", **OF_ZSETS,
 )
 compiled(
-    whole(bzpopmin), b"BZPOPMIN",
+    engine_handler(bzpopmin), b"BZPOPMIN",
     "Removes and returns the lowest-scoring member of the first non-empty sorted set; blocks while all are empty.",
     arity=-3, since="5.0.0", flags=WRITE | BLOCKING | FAST, keys=[keys(1, TAKES, last=-2)], takes=b"zset",
     complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    whole(bzpopmax), b"BZPOPMAX",
+    engine_handler(bzpopmax), b"BZPOPMAX",
     "Removes and returns the highest-scoring member of the first non-empty sorted set; blocks while all are empty.",
     arity=-3, since="5.0.0", flags=WRITE | BLOCKING | FAST, keys=[keys(1, TAKES, last=-2)], takes=b"zset",
     complexity="O(log N)", **OF_ZSETS,

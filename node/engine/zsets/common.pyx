@@ -27,15 +27,15 @@ cdef const char* EMPTY = b"\0\0\0\0\2"  # no members, and scores of two bytes
 # Keys
 
 
-cdef int read_zset(Request request, Key* key, int word) noexcept nogil:
-    """Looks up the key in argument `word` for reading: FOUND, MISSING, or REFUSED for another type."""
-    request.read(key, word)
+cdef int read_zset(Request request, Key* key, int arg) noexcept nogil:
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    request.read(key, arg)
     return of_type(request, key, is_zset)
 
 
-cdef int find_zset(Request request, Key* key, int word) noexcept nogil:
+cdef int find_zset(Request request, Key* key, int arg) noexcept nogil:
     """Like `read_zset`, but for writing: counts neither a hit nor a miss."""
-    request.find(key, word)
+    request.find(key, arg)
     return of_type(request, key, is_zset)
 
 
@@ -55,13 +55,13 @@ cdef void drop_if_empty(Request request, Key* key) noexcept nogil:
         request.remove(key)
 
 
-cdef int store_zset(Request request, int word, BigZset* zset, const char* event) noexcept nogil:
+cdef int store_zset(Request request, int arg, BigZset* zset, const char* event) noexcept nogil:
     """Stores a result over any old value and replies with its size. An empty result deletes the key."""
     cdef Key key
     cdef Buffer value
     cdef int kind
     cdef Py_ssize_t count = zset.ranking.count
-    request.find(&key, word)
+    request.find(&key, arg)
     if not count:
         release(&zset.head)
         if key.record != NULL:
@@ -75,11 +75,11 @@ cdef int store_zset(Request request, int word, BigZset* zset, const char* event)
     return request.reply_integer(count)
 
 
-cdef bint number(Request request, int word, double* value) noexcept nogil:
+cdef bint number(Request request, int arg, double* value) noexcept nogil:
     """Parses a float, which may be infinite; refuses the request and returns False if it is invalid."""
-    if parse_double(request.words[word], request.sizes[word], value):
+    if parse_double(request.argv[arg], request.sizes[arg], value):
         return True
-    request.refuse(b"ERR value is not a valid float")
+    request.reply_error(b"ERR value is not a valid float")
     return False
 
 
@@ -112,17 +112,17 @@ cdef void _reply_reversed(Request request, const char* record, Span span, int fo
     cdef const char** items
     cdef const char* item
     cdef Member member
-    cdef Place place
+    cdef Place position
     cdef Py_ssize_t _, rank, count = span.stop - span.start
     if not count:
         return
     if is_big(record):
-        locate(&big_zset(record).ranking, span.stop - 1, &place)
+        locate(&big_zset(record).ranking, span.stop - 1, &position)
         for _ in range(count):
-            entry = entry_in(&big_zset(record).ranking, &place)
+            entry = entry_in(&big_zset(record).ranking, &position)
             member.text, member.size, member.score = key_of(entry.record), key_bytes(entry.record), entry.score
             reply_member(request, &member, form)
-            move_back(&big_zset(record).ranking, &place)
+            move_back(&big_zset(record).ranking, &position)
         return
     items = &on_stack[0] if count <= ON_STACK else <const char**> allocate(count * sizeof(char*))
     item = first_item(record)

@@ -3,4 +3,4 @@
 from node.engine.request cimport Request
 
 
-cdef void propagate_stored(Request request, int word) noexcept nogil
+cdef void propagate_stored(Request request, int arg) noexcept nogil

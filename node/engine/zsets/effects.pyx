@@ -12,8 +12,8 @@ cdef enum:
     MEMBERS_PER_COMMAND = 1024
 
 
-cdef void propagate_stored(Request request, int word) noexcept nogil:
-    """Propagates DEL and ZADD instead of the request, which has just stored the key in argument `word`."""
+cdef void propagate_stored(Request request, int arg) noexcept nogil:
+    """Propagates DEL and ZADD instead of the request, which has just stored the key in argument `arg`."""
     cdef Key key
     cdef Cursor cursor
     cdef Member member
@@ -21,17 +21,17 @@ cdef void propagate_stored(Request request, int word) noexcept nogil:
     cdef int _, count
     if not request.is_followed or not request.change_count:
         return
-    request.find(&key, word)
-    request.retell_removal(&key)
+    request.find(&key, arg)
+    request.rewrite_as_del(&key)
     if key.record == NULL:
         return
     open_cursor(&cursor, key.record, 0, zset_length(key.record))
     while cursor.left:
         count = <int> min(cursor.left, MEMBERS_PER_COMMAND)
-        request.retell(2 + 2 * count)
-        request.retell_word(b"ZADD", 4)
-        request.retell_word(key.name, key.size)
+        request.rewrite(2 + 2 * count)
+        request.rewrite_arg(b"ZADD", 4)
+        request.rewrite_arg(key.name, key.size)
         for _ in range(count):
             next_member(&cursor, &member)
-            request.retell_word(score, write_double(score, member.score))
-            request.retell_word(member.text, member.size)
+            request.rewrite_arg(score, write_double(score, member.score))
+            request.rewrite_arg(member.text, member.size)

@@ -18,7 +18,7 @@ from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
-from node.engine.files.reading cimport Input, has, refuse, skip_bytes, skip_strings
+from node.engine.files.reading cimport Input, has, reply_error, skip_bytes, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.items cimport item_bytes, read_item, write_item
 from node.engine.keyspace.database cimport Limits
@@ -67,24 +67,24 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
     """Writes a big set from the highest score down, because Redis inserts fastest at the front."""
     cdef const Ranking* ranking
     cdef size_t left = STEP_ELEMENTS
-    cdef Place place
+    cdef Place position
     if not is_big(record):
         _save_packed(record, to)
         return ZSET_LISTPACK
     ranking = &big_zset(record).ranking
     if not to.goes_on:
-        to.place = ranking.count  # members still to be written
-        write_length(&to.out, to.place)
-    if to.place:
-        locate(ranking, to.place - 1, &place)
-    while to.place and (left or not to.in_steps):
-        entry = entry_in(ranking, &place)
+        to.position = ranking.count  # members still to be written
+        write_length(&to.out, to.position)
+    if to.position:
+        locate(ranking, to.position - 1, &position)
+    while to.position and (left or not to.in_steps):
+        entry = entry_in(ranking, &position)
         write_string(&to.out, key_of(entry.record), key_bytes(entry.record), to.compresses)
         append(&to.out, &entry.score, SCORE_BYTES)
-        move_back(ranking, &place)
-        to.place -= 1
+        move_back(ranking, &position)
+        to.position -= 1
         left -= 1
-    to.goes_on = to.place != 0
+    to.goes_on = to.position != 0
     return ZSET
 
 
@@ -110,11 +110,11 @@ cdef bint _read_score(Elements* members, Input* data, int code, Loaded* value, d
             return False
         memcpy(score, data.at, SCORE_BYTES)
         data.at += SCORE_BYTES
-        return not isnan(score[0]) or refuse(data, b"a score that is not a number")
+        return not isnan(score[0]) or reply_error(data, b"a score that is not a number")
     if code != ZSET_TEXT:
         if next_element(members, data, &value.more, &text) and parse_double(text.start, text.size, score):
             return True
-        return refuse(data, b"a score that is not a number")
+        return reply_error(data, b"a score that is not a number")
     if not has(data, 1):
         return False
     size = data.at[0]
@@ -123,11 +123,11 @@ cdef bint _read_score(Elements* members, Input* data, int code, Loaded* value, d
         score[0] = INFINITY if size == GREATEST else -INFINITY
         return True
     if size == NO_NUMBER:
-        return refuse(data, b"a score that is not a number")
+        return reply_error(data, b"a score that is not a number")
     if not has(data, size):
         return False
     data.at += size
-    return parse_double(<const char*> data.at - size, size, score) or refuse(data, b"a score that is not a number")
+    return parse_double(<const char*> data.at - size, size, score) or reply_error(data, b"a score that is not a number")
 
 
 cdef inline bint _is_ascending(const char* first, const char* second) noexcept nogil:
@@ -147,7 +147,7 @@ cdef bint _read_packed(Elements* members, Input* data, int code, const Limits* l
     cdef Text text
     cdef double score, last = 0
     cdef uint32_t count = 0, rank
-    cdef size_t before = 0, place
+    cdef size_t before = 0, position
     cdef int width = 2
     cdef char* scores
     value.name.size = 0
@@ -157,17 +157,17 @@ cdef bint _read_packed(Elements* members, Input* data, int code, const Limits* l
     while next_element(members, data, &value.text, &text):
         if <int64_t> text.size > limits.zset_value or not is_new(&value.seen, text.start, text.size):
             return False
-        place = value.bytes.size
+        position = value.bytes.size
         write_item(reserve(&value.bytes, item_bytes(text.size)), text.start, text.size)
         value.bytes.size += item_bytes(text.size)
         if not _read_score(members, data, code, value, &score):
             return False
         score += 0.0  # -0 becomes 0
-        if count and (score < last or (score == last and not _is_ascending(value.bytes.start + before, value.bytes.start + place))):
+        if count and (score < last or (score == last and not _is_ascending(value.bytes.start + before, value.bytes.start + position))):
             return False
         append(&value.name, &score, SCORE_BYTES)
         width = max(width, width_for(score))
-        before, last = place, score
+        before, last = position, score
         count += 1
     if data.wrong != NULL or data.missing:
         return False
@@ -206,7 +206,7 @@ cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limi
         append(&value.name, &entry, sizeof(Entry))
         fill_in(&filling, entry.record)
     if not end_filling(&filling):
-        return refuse(data, b"a duplicate member")
+        return reply_error(data, b"a duplicate member")
     if data.wrong != NULL or data.missing:
         return False
     value.left = 0 if members.form != ONE_BY_ONE else members.count - members.number

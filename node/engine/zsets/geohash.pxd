@@ -23,11 +23,11 @@ cdef struct Cells:  # a range of scores; `high` is exclusive
     uint64_t low, high
 
 
-cdef bint is_place(const Place* place) noexcept nogil
-cdef uint64_t cell_of(const Place* place) noexcept nogil
+cdef bint is_position(const Place* position) noexcept nogil
+cdef uint64_t cell_of(const Place* position) noexcept nogil
 cdef Place place_of(double score) noexcept nogil
-cdef void write_geohash(const Place* place, char* to) noexcept nogil
+cdef void write_geohash(const Place* position, char* to) noexcept nogil
 cdef double distance_m(const Place* a, const Place* b) noexcept nogil
 cdef void find_centre(Shape* shape) noexcept nogil
-cdef bint is_within(const Shape* shape, const Place* place, double* distance) noexcept nogil
+cdef bint is_within(const Shape* shape, const Place* position, double* distance) noexcept nogil
 cdef int find_cells(const Shape* shape, Cells* cells) noexcept nogil

@@ -41,9 +41,9 @@ cdef struct Area:  # in degrees; a cell, or the bounding box of a search
 # Places and numbers
 
 
-cdef bint is_place(const Place* place) noexcept nogil:
+cdef bint is_position(const Place* position) noexcept nogil:
     """Whether a place can be encoded."""
-    return fabs(place.longitude) <= LONGITUDE_MAX and fabs(place.latitude) <= LATITUDE_MAX
+    return fabs(position.longitude) <= LONGITUDE_MAX and fabs(position.latitude) <= LATITUDE_MAX
 
 
 cdef inline uint64_t _spread(uint64_t bits) noexcept nogil:
@@ -65,16 +65,16 @@ cdef inline uint32_t _gathered(uint64_t bits) noexcept nogil:
     return <uint32_t> (bits | bits >> 16)
 
 
-cdef uint64_t _encode(const Place* place, int step, double latitude_max) noexcept nogil:
+cdef uint64_t _encode(const Place* position, int step, double latitude_max) noexcept nogil:
     """The cell of a place: `2 * step` bits."""
-    cdef double east = (place.longitude + LONGITUDE_MAX) / (LONGITUDE_MAX + LONGITUDE_MAX)
-    cdef double north = (place.latitude + latitude_max) / (latitude_max + latitude_max)
+    cdef double east = (position.longitude + LONGITUDE_MAX) / (LONGITUDE_MAX + LONGITUDE_MAX)
+    cdef double north = (position.latitude + latitude_max) / (latitude_max + latitude_max)
     return _spread(<uint32_t> (east * (1 << step))) << 1 | _spread(<uint32_t> (north * (1 << step)))
 
 
-cdef uint64_t cell_of(const Place* place) noexcept nogil:
+cdef uint64_t cell_of(const Place* position) noexcept nogil:
     """The 52-bit geohash of a position, which is its score."""
-    return _encode(place, STEP_MAX, LATITUDE_MAX)
+    return _encode(position, STEP_MAX, LATITUDE_MAX)
 
 
 cdef Area _decode(uint64_t cell, int step) noexcept nogil:
@@ -94,7 +94,7 @@ cdef Place place_of(double score) noexcept nogil:
     """The centre of the cell that a score encodes. A score that is no geohash still yields some position."""
     cdef uint64_t cell
     cdef Area area
-    cdef Place place
+    cdef Place position
     if 0 <= score < 18446744073709551616.0:
         cell = <uint64_t> score
     elif -9223372036854775808.0 <= score < 0:
@@ -102,14 +102,14 @@ cdef Place place_of(double score) noexcept nogil:
     else:
         cell = <uint64_t> 1 << 63 if score < 0 else 0
     area = _decode(cell, STEP_MAX)
-    place.longitude = max(min((area.west + area.east) / 2, LONGITUDE_MAX), -LONGITUDE_MAX)
-    place.latitude = max(min((area.south + area.north) / 2, LATITUDE_MAX), -LATITUDE_MAX)
-    return place
+    position.longitude = max(min((area.west + area.east) / 2, LONGITUDE_MAX), -LONGITUDE_MAX)
+    position.latitude = max(min((area.south + area.north) / 2, LATITUDE_MAX), -LATITUDE_MAX)
+    return position
 
 
-cdef void write_geohash(const Place* place, char* to) noexcept nogil:
+cdef void write_geohash(const Place* position, char* to) noexcept nogil:
     """Writes the standard geohash string, whose latitudes go up to 90 degrees."""
-    cdef uint64_t cell = _encode(place, STEP_MAX, 90.0)
+    cdef uint64_t cell = _encode(position, STEP_MAX, 90.0)
     cdef int at
     for at in range(TEXT_BYTES - 1):
         to[at] = ALPHABET[cell >> (47 - 5 * at) & 31]
@@ -150,7 +150,7 @@ cdef void find_centre(Shape* shape) noexcept nogil:
     shape.centre.longitude, shape.centre.latitude = atan2(y, x) / RADIANS, atan2(z, sqrt(x * x + y * y)) / RADIANS
 
 
-cdef bint _is_in_polygon(const Shape* shape, const Place* place) noexcept nogil:
+cdef bint _is_in_polygon(const Shape* shape, const Place* position) noexcept nogil:
     """Whether a ray going east from the position crosses an odd number of sides. Treats degrees as planar."""
     cdef const Place* a
     cdef const Place* b = &shape.corners[shape.corner_count - 1]
@@ -158,36 +158,36 @@ cdef bint _is_in_polygon(const Shape* shape, const Place* place) noexcept nogil:
     cdef int nth
     for nth in range(shape.corner_count):
         a = &shape.corners[nth]
-        if (a.latitude > place.latitude) != (b.latitude > place.latitude) and place.longitude < (
-            (b.longitude - a.longitude) * (place.latitude - a.latitude) / (b.latitude - a.latitude) + a.longitude
+        if (a.latitude > position.latitude) != (b.latitude > position.latitude) and position.longitude < (
+            (b.longitude - a.longitude) * (position.latitude - a.latitude) / (b.latitude - a.latitude) + a.longitude
         ):
             is_in = not is_in
         b = a
     return is_in
 
 
-cdef bint is_within(const Shape* shape, const Place* place, double* distance) noexcept nogil:
+cdef bint is_within(const Shape* shape, const Place* position, double* distance) noexcept nogil:
     """Whether a position is in the shape; if so, sets its `distance` from the centre.
 
     The width of a box is measured along the position's latitude.
     """
     cdef Place beside
     if shape.corners != NULL:
-        if not _is_in_polygon(shape, place):
+        if not _is_in_polygon(shape, position):
             return False
-        distance[0] = distance_m(&shape.centre, place)
+        distance[0] = distance_m(&shape.centre, position)
         return True
     if shape.height < 0:
-        if _latitude_distance_m(shape.centre.latitude, place.latitude) > shape.width * shape.unit_m * SURELY:
+        if _latitude_distance_m(shape.centre.latitude, position.latitude) > shape.width * shape.unit_m * SURELY:
             return False  # a shortcut that rejects most positions
-        distance[0] = distance_m(&shape.centre, place)
+        distance[0] = distance_m(&shape.centre, position)
         return distance[0] <= shape.width * shape.unit_m
-    if _latitude_distance_m(place.latitude, shape.centre.latitude) > shape.height * shape.unit_m / 2:
+    if _latitude_distance_m(position.latitude, shape.centre.latitude) > shape.height * shape.unit_m / 2:
         return False
-    beside.longitude, beside.latitude = shape.centre.longitude, place.latitude
-    if distance_m(place, &beside) > shape.width * shape.unit_m / 2:
+    beside.longitude, beside.latitude = shape.centre.longitude, position.latitude
+    if distance_m(position, &beside) > shape.width * shape.unit_m / 2:
         return False
-    distance[0] = distance_m(&shape.centre, place)
+    distance[0] = distance_m(&shape.centre, position)
     return True
 
 

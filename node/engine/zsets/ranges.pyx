@@ -13,11 +13,11 @@ Source: the pages of these commands; t_zset.c of Redis 7.2 for what counts as a 
 from libc.stdint cimport int64_t
 from libc.string cimport strlen
 
-from node.engine.command cimport whole
+from node.engine.command cimport engine_handler
 from node.engine.doubles cimport parse_bound
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport DOUBLE, new_record
-from node.engine.request cimport FOUND, REFUSED, Key, Request
+from node.engine.request cimport FOUND, FAILED, Key, Request
 from node.engine.table cimport hash_of, insert
 from node.engine.values cimport big_bytes
 from node.engine.zsets.common cimport (
@@ -52,13 +52,13 @@ cdef struct Range:  # the parsed arguments of ZRANGE and related commands
 # Bounds
 
 
-cdef bint _read_score(Request request, int word, double* score, bint* is_open) noexcept nogil:
-    cdef const char* text = request.words[word]
-    cdef size_t size = request.sizes[word]
+cdef bint _read_score(Request request, int arg, double* score, bint* is_open) noexcept nogil:
+    cdef const char* text = request.argv[arg]
+    cdef size_t size = request.sizes[arg]
     is_open[0] = size and text[0] == c"("
     if parse_bound(text + is_open[0], size - is_open[0], score):
         return True
-    request.refuse(b"ERR min or max is not a float")
+    request.reply_error(b"ERR min or max is not a float")
     return False
 
 
@@ -71,18 +71,18 @@ cdef bint _read_scores(Request request, int low, int high, ScoreRange* scores) n
 
 cdef bint _read_members(Request request, int low, int high, LexRange* members) noexcept nogil:
     """Parses two lexicographical bounds: `[m` is inclusive, `(m` exclusive, `-` and `+` are unbounded."""
-    cdef char first = request.words[low][0], last = request.words[high][0]
+    cdef char first = request.argv[low][0], last = request.argv[high][0]
     cdef size_t first_size = request.sizes[low], last_size = request.sizes[high]
     cdef bint has_low = first_size and (first == c"[" or first == c"("), has_high = last_size and (last == c"[" or last == c"(")
     if not (
         (has_low or (first_size == 1 and (first == c"-" or first == c"+")))
         and (has_high or (last_size == 1 and (last == c"-" or last == c"+")))
     ):
-        request.refuse(b"ERR min or max not valid string range item")
+        request.reply_error(b"ERR min or max not valid string range item")
         return False
     members.is_empty = (not has_low and first == c"+") or (not has_high and last == c"-")
-    members.low, members.low_size = request.words[low] + 1 if has_low else NULL, first_size - 1
-    members.high, members.high_size = request.words[high] + 1 if has_high else NULL, last_size - 1
+    members.low, members.low_size = request.argv[low] + 1 if has_low else NULL, first_size - 1
+    members.high, members.high_size = request.argv[high] + 1 if has_high else NULL, last_size - 1
     members.low_open, members.high_open = first == c"(", last == c"("
     return True
 
@@ -90,35 +90,35 @@ cdef bint _read_members(Request request, int low, int high, LexRange* members) n
 # ZRANGE
 
 
-cdef bint _read_options(Request request, int word, Range* wanted, bint stores) noexcept nogil:
-    """Parses `[BYSCORE|BYLEX] [REV] [WITHSCORES] [LIMIT offset count]` from `word` on.
+cdef bint _read_options(Request request, int arg, Range* wanted, bint stores) noexcept nogil:
+    """Parses `[BYSCORE|BYLEX] [REV] [WITHSCORES] [LIMIT offset count]` from `arg` on.
 
     BYSCORE, BYLEX and REV are accepted only if `wanted.by` is ANY.
     """
     cdef bint is_free = wanted.by == ANY
     wanted.form, wanted.offset, wanted.count = ALONE, 0, -1
-    while word < request.count:
-        if not stores and request.is_word(word, b"withscores"):
+    while arg < request.argc:
+        if not stores and request.arg_is(arg, b"withscores"):
             wanted.form = WITH_SCORES
-        elif word + 2 < request.count and request.is_word(word, b"limit"):
-            if not request.integer(word + 1, &wanted.offset) or not request.integer(word + 2, &wanted.count):
+        elif arg + 2 < request.argc and request.arg_is(arg, b"limit"):
+            if not request.integer(arg + 1, &wanted.offset) or not request.integer(arg + 2, &wanted.count):
                 return False
-            word += 2
-        elif is_free and not wanted.reverse and request.is_word(word, b"rev"):
+            arg += 2
+        elif is_free and not wanted.reverse and request.arg_is(arg, b"rev"):
             wanted.reverse = True
-        elif is_free and wanted.by == ANY and request.is_word(word, b"byscore"):
+        elif is_free and wanted.by == ANY and request.arg_is(arg, b"byscore"):
             wanted.by = BY_SCORE
-        elif is_free and wanted.by == ANY and request.is_word(word, b"bylex"):
+        elif is_free and wanted.by == ANY and request.arg_is(arg, b"bylex"):
             wanted.by = BY_LEX
         else:
-            request.refuse_syntax()
+            request.reply_syntax_error()
             return False
-        word += 1
+        arg += 1
     if wanted.by <= BY_RANK and wanted.count != -1:
-        request.refuse(b"ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
+        request.reply_error(b"ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
     elif wanted.by == BY_LEX and wanted.form:
-        request.refuse(b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
-    return not request.refusal.size
+        request.reply_error(b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
+    return not request.error.size
 
 
 cdef bint _read_range(Request request, int low, Range* wanted, bint stores) noexcept nogil:
@@ -205,18 +205,18 @@ cdef bint _is_ambiguous(const char* record, const Range* wanted) noexcept nogil:
     return first.score != last.score
 
 
-cdef void _retell_by_rank(Request request, const char* name, int keys, Span span) noexcept nogil:
+cdef void _rewrite_by_rank(Request request, const char* name, int keys, Span span) noexcept nogil:
     """Propagates the command `name` with the request's first `keys` arguments and the span's ranks."""
     cdef char[20] digits
-    cdef int word
+    cdef int arg
     if span.start == span.stop:
         span.start = span.stop = 1  # the last rank must not be -1
-    request.retell(keys + 3)
-    request.retell_word(name, strlen(name))
-    for word in range(1, keys + 1):
-        request.retell_word(request.words[word], request.sizes[word])
-    request.retell_word(digits, write_integer(digits, span.start))
-    request.retell_word(digits, write_integer(digits, span.stop - 1))
+    request.rewrite(keys + 3)
+    request.rewrite_arg(name, strlen(name))
+    for arg in range(1, keys + 1):
+        request.rewrite_arg(request.argv[arg], request.sizes[arg])
+    request.rewrite_arg(digits, write_integer(digits, span.start))
+    request.rewrite_arg(digits, write_integer(digits, span.stop - 1))
 
 
 cdef int zrangestore(Request request) noexcept nogil:
@@ -232,7 +232,7 @@ cdef int zrangestore(Request request) noexcept nogil:
     if not _read_range(request, 3, &wanted, True):
         return 0
     found = read_zset(request, &key, 2)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     if found:
         span, is_ambiguous = _span(key.record, &wanted), _is_ambiguous(key.record, &wanted)
@@ -249,7 +249,7 @@ cdef int zrangestore(Request request) noexcept nogil:
         order_all(stored)
     store_zset(request, 1, stored, b"zrangestore")
     if is_ambiguous and request.change_count:
-        _retell_by_rank(request, b"ZRANGESTORE", 2, span)
+        _rewrite_by_rank(request, b"ZRANGESTORE", 2, span)
     return 0
 
 
@@ -274,7 +274,7 @@ cdef int _reply_count(Request request, int by) noexcept nogil:
     if not _read_simple(request, by, &wanted):
         return 0
     found = read_zset(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     span.start = span.stop = 0
     if found:
@@ -298,14 +298,14 @@ cdef int _remove(Request request, int by, const char* event) noexcept nogil:
     if not _read_simple(request, by, &wanted):
         return 0
     found = find_zset(request, &key, 1)
-    if found == REFUSED:
+    if found == FAILED:
         return 0
     span.start = span.stop = 0
     if found:
         span = _span(key.record, &wanted)
         if span.start != span.stop:
             if _is_ambiguous(key.record, &wanted):
-                _retell_by_rank(request, b"ZREMRANGEBYRANK", 1, span)
+                _rewrite_by_rank(request, b"ZREMRANGEBYRANK", 1, span)
             remove_span(&key, span)
             request.changed(&key, c"z", event)
             drop_if_empty(request, &key)
@@ -333,57 +333,57 @@ COUNTS = {"flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], "complexit
 REMOVES = {"flags": WRITE, "keys": [key_at(1, RW | DELETE)], "complexity": "O(log N + M), M: members removed", **OF_ZSETS}
 
 compiled(
-    whole(zrange), b"ZRANGE", "Returns the members of a sorted set in a range by rank, score or lexicographical order.",
+    engine_handler(zrange), b"ZRANGE", "Returns the members of a sorted set in a range by rank, score or lexicographical order.",
     arity=-4, since="1.2.0", **READS,
 )
 compiled(
-    whole(zrevrange), b"ZREVRANGE", "Returns the members of a sorted set in a range of ranks, counted from the highest score.",
+    engine_handler(zrevrange), b"ZREVRANGE", "Returns the members of a sorted set in a range of ranks, counted from the highest score.",
     arity=-4, since="1.2.0", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` argument", **READS,
 )
 compiled(
-    whole(zrangebyscore), b"ZRANGEBYSCORE", "Returns the members of a sorted set in a range of scores.",
+    engine_handler(zrangebyscore), b"ZRANGEBYSCORE", "Returns the members of a sorted set in a range of scores.",
     arity=-4, since="1.0.5", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `BYSCORE` argument", **READS,
 )
 compiled(
-    whole(zrevrangebyscore), b"ZREVRANGEBYSCORE",
+    engine_handler(zrevrangebyscore), b"ZREVRANGEBYSCORE",
     "Returns the members of a sorted set in a range of scores, highest first.",
     arity=-4, since="2.2.0", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` and `BYSCORE` arguments", **READS,
 )
 compiled(
-    whole(zrangebylex), b"ZRANGEBYLEX", "Returns the members of a sorted set in a lexicographical range; all scores must be equal.",
+    engine_handler(zrangebylex), b"ZRANGEBYLEX", "Returns the members of a sorted set in a lexicographical range; all scores must be equal.",
     arity=-4, since="2.8.9", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `BYLEX` argument", **READS,
 )
 compiled(
-    whole(zrevrangebylex), b"ZREVRANGEBYLEX",
+    engine_handler(zrevrangebylex), b"ZREVRANGEBYLEX",
     "Returns the members of a sorted set in a lexicographical range, in reverse order; all scores must be equal.",
     arity=-4, since="2.8.9", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` and `BYLEX` arguments", **READS,
 )
 compiled(
-    whole(zrangestore), b"ZRANGESTORE",
+    engine_handler(zrangestore), b"ZRANGESTORE",
     "Stores what ZRANGE would return as a sorted set; returns how many members it has.",
     arity=-5, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, OW | UPDATE), key_at(2, RO | ACCESS)],
     complexity="O(log N + M), M: members stored", **OF_ZSETS,
 )
 compiled(
-    whole(zcount), b"ZCOUNT", "Returns how many members of a sorted set are in a range of scores.",
+    engine_handler(zcount), b"ZCOUNT", "Returns how many members of a sorted set are in a range of scores.",
     arity=4, since="2.0.0", **COUNTS,
 )
 compiled(
-    whole(zlexcount), b"ZLEXCOUNT", "Counts the members of a sorted set in a lexicographical range; all scores must be equal.",
+    engine_handler(zlexcount), b"ZLEXCOUNT", "Counts the members of a sorted set in a lexicographical range; all scores must be equal.",
     arity=4, since="2.8.9", **COUNTS,
 )
 compiled(
-    whole(zremrangebyrank), b"ZREMRANGEBYRANK",
+    engine_handler(zremrangebyrank), b"ZREMRANGEBYRANK",
     "Removes the members of a sorted set in a range of ranks; returns how many were removed.",
     arity=4, since="2.0.0", **REMOVES,
 )
 compiled(
-    whole(zremrangebyscore), b"ZREMRANGEBYSCORE",
+    engine_handler(zremrangebyscore), b"ZREMRANGEBYSCORE",
     "Removes the members of a sorted set in a range of scores; returns how many were removed.",
     arity=4, since="1.2.0", **REMOVES,
 )
 compiled(
-    whole(zremrangebylex), b"ZREMRANGEBYLEX",
+    engine_handler(zremrangebylex), b"ZREMRANGEBYLEX",
     "Removes the members of a sorted set in a lexicographical range and returns their number; all scores must be equal.",
     arity=4, since="2.8.9", **REMOVES,
 )

@@ -42,7 +42,7 @@ cdef struct Span:  # a range of ranks; `stop` is exclusive
 
 cdef struct Cursor:  # iterates over members in order
     const Ranking* ranking  # NULL for a small set
-    Place place
+    Place position
     const char* item
     const char* scores
     int width
@@ -151,9 +151,9 @@ cdef inline bint next_member(Cursor* cursor, Member* member) noexcept nogil:
         return False
     cursor.left -= 1
     if cursor.ranking != NULL:
-        entry = entry_in(cursor.ranking, &cursor.place)
+        entry = entry_in(cursor.ranking, &cursor.position)
         member.text, member.size, member.score = key_of(entry.record), key_bytes(entry.record), entry.score
-        move_on(cursor.ranking, &cursor.place)
+        move_on(cursor.ranking, &cursor.position)
     else:
         cursor.item = read_item(cursor.item, &member.text, &member.size)
         member.score = score_in(cursor.scores, cursor.width, 0)

@@ -54,7 +54,7 @@ cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t start, Py_s
         return
     if is_big(record):
         cursor.ranking = &big_zset(record).ranking
-        locate(cursor.ranking, start, &cursor.place)
+        locate(cursor.ranking, start, &cursor.position)
         return
     cursor.item = first_item(record)
     for _ in range(start):
@@ -206,7 +206,7 @@ cdef void _widen(Key* key, int width) noexcept nogil:
 
 cdef void _insert_small(Key* key, const char* text, size_t size, double score) noexcept nogil:
     """Inserts a new member."""
-    cdef size_t count, rank = 0, high, middle, place, score_place, whole, room = item_bytes(size)
+    cdef size_t count, rank = 0, high, middle, position, score_position, whole, capacity = item_bytes(size)
     cdef const char* item
     cdef const char* found
     cdef size_t found_size
@@ -238,14 +238,14 @@ cdef void _insert_small(Key* key, const char* text, size_t size, double score) n
         item = skip_item(item)
         rank += 1
     start = value_of(key.record)
-    place, score_place, whole = item - start, scores + width * rank - start, value_bytes(key.record)
-    key.record = stretched_record(key.record, whole, 0, room + width)
+    position, score_position, whole = item - start, scores + width * rank - start, value_bytes(key.record)
+    key.record = stretched_record(key.record, whole, 0, capacity + width)
     put_back(key.entry, key.record)
     start = value_of(key.record)
-    memmove(start + score_place + room + width, start + score_place, whole - score_place)
-    put_score(start + score_place + room, width, score)
-    memmove(start + place + room, start + place, score_place - place)
-    write_item(start + place, text, size)
+    memmove(start + score_position + capacity + width, start + score_position, whole - score_position)
+    put_score(start + score_position + capacity, width, score)
+    memmove(start + position + capacity, start + position, score_position - position)
+    write_item(start + position, text, size)
     count_then = <uint32_t> count + 1
     memcpy(start, &count_then, COUNT_BYTES)
 
@@ -335,7 +335,7 @@ cdef bint remove_member(Key* key, const char* text, size_t size) noexcept nogil:
 cdef void remove_span(Key* key, Span span) noexcept nogil:
     """Removes the members of a span, which may be empty."""
     cdef BigZset* zset
-    cdef Place place
+    cdef Place position
     cdef Py_ssize_t _
     cdef const char* record
     if span.start == span.stop:
@@ -344,10 +344,10 @@ cdef void remove_span(Key* key, Span span) noexcept nogil:
         _remove_small(key, span.start, span.stop)
         return
     zset = big_zset(key.record)
-    locate(&zset.ranking, span.start, &place)
+    locate(&zset.ranking, span.start, &position)
     for _ in range(span.stop - span.start):
-        record = entry_in(&zset.ranking, &place).record
-        move_on(&zset.ranking, &place)
+        record = entry_in(&zset.ranking, &position).record
+        move_on(&zset.ranking, &position)
         free_record(take(&zset.table, key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record))))
     take_entries(&zset.ranking, span.start, span.stop)
 
@@ -373,20 +373,20 @@ cdef BigZset* new_zset() noexcept nogil:
     zset.head.type, zset.head.owners = &zset_type, 1
     open_table(&zset.table)
     zset.ranking.chunks = NULL
-    zset.ranking.size = zset.ranking.room = zset.ranking.count = 0
+    zset.ranking.size = zset.ranking.capacity = zset.ranking.count = 0
     return zset
 
 
 cdef void order_all(BigZset* zset) noexcept nogil:
     """Builds the ranking for members that were inserted only into the table."""
     cdef Entry* entries = <Entry*> allocate(max(zset.table.count, 1) * sizeof(Entry))
-    cdef size_t bucket = 0, place = 0
+    cdef size_t bucket = 0, position = 0
     cdef Py_ssize_t count = 0
-    cdef char* record = following(&zset.table, &bucket, &place)
+    cdef char* record = following(&zset.table, &bucket, &position)
     while record != NULL:
         entries[count].score, entries[count].record = double_of(record), record
         count += 1
-        record = following(&zset.table, &bucket, &place)
+        record = following(&zset.table, &bucket, &position)
     sort_entries(entries, count)
     fill(&zset.ranking, entries, count)
     free(entries)
@@ -405,12 +405,12 @@ cdef int finish_zset(BigZset* zset, const Limits* limits, Buffer* to) noexcept n
 
 cdef bint _is_small_enough(const Table* table, const Limits* limits) noexcept nogil:
     """Whether the members of this table fit the limits of a small set."""
-    cdef size_t bucket = 0, place = 0
+    cdef size_t bucket = 0, position = 0
     cdef const char* record
     if table.count > limits.zset_entries:
         return False
     while True:
-        record = following(table, &bucket, &place)
+        record = following(table, &bucket, &position)
         if record == NULL:
             return True
         if <int64_t> key_bytes(record) > limits.zset_value:
@@ -443,13 +443,13 @@ cdef size_t _pack(const BigZset* zset, char* to) noexcept nogil:
     """`write_small` for the members of a big set."""
     cdef size_t count = zset.ranking.count, rank, size
     cdef Member* members = <Member*> allocate(max(count, <size_t> 1) * sizeof(Member))
-    cdef Place place
-    place.chunk = place.at = 0
+    cdef Place position
+    position.chunk = position.at = 0
     for rank in range(count):
-        entry = entry_in(&zset.ranking, &place)
+        entry = entry_in(&zset.ranking, &position)
         members[rank].text, members[rank].size = key_of(entry.record), key_bytes(entry.record)
         members[rank].score = entry.score
-        move_on(&zset.ranking, &place)
+        move_on(&zset.ranking, &position)
     size = write_small(to, members, count)
     free(members)
     return size
@@ -476,15 +476,15 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef BigZset* other = new_zset()
     cdef Entry* entries = <Entry*> allocate(max(zset.ranking.count, 1) * sizeof(Entry))
     cdef const char* record
-    cdef Place place
+    cdef Place position
     cdef Py_ssize_t rank
-    place.chunk = place.at = 0
+    position.chunk = position.at = 0
     for rank in range(zset.ranking.count):
-        record = entry_in(&zset.ranking, &place).record
+        record = entry_in(&zset.ranking, &position).record
         entries[rank].score = double_of(record)
         entries[rank].record = changed_record(record, DOUBLE, value_of(record), 8)
         insert(&other.table, entries[rank].record, hash_of(key_of(record), key_bytes(record)))
-        move_on(&zset.ranking, &place)
+        move_on(&zset.ranking, &position)
     fill(&other.ranking, entries, zset.ranking.count)
     free(entries)
     return &other.head

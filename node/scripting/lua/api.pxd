@@ -111,7 +111,7 @@ cdef struct Host:  # one per Lua state
     void* bridge
     void (*ask)(State*, Host*) noexcept nogil  # raises if the script must be aborted
     int[<int> KEPT_COUNT] kept
-    size_t room_bytes  # memory limit for values, and for what is built from them outside Lua
+    size_t capacity_bytes  # memory limit for values, and for what is built from them outside Lua
     Buffer text  # the text being built
     uint64_t random
     # The running script
@@ -155,7 +155,7 @@ cdef int push_text(State* state, Host* host) noexcept nogil
 
 cdef inline char* more_text(State* state, Host* host, size_t size) noexcept nogil:
     """Reserves `size` more bytes of the host's text and returns them. Raises if too much for Lua."""
-    return host.text.start + host.text.size if host.text.size + size < host.text.room else grow_text(state, host, size)
+    return host.text.start + host.text.size if host.text.size + size < host.text.capacity else grow_text(state, host, size)
 
 
 cdef inline void add_text(State* state, Host* host, const void* data, size_t size) noexcept nogil:

@@ -57,7 +57,7 @@ cdef void need_stack(State* state, int places, const char* what) noexcept nogil:
 
 
 cdef char* grow_text(State* state, Host* host, size_t size) noexcept nogil:
-    if host.text.size + size > host.room_bytes:
+    if host.text.size + size > host.capacity_bytes:
         fail_with(state, b"not enough memory")
     return reserve(&host.text, size + 1)
 

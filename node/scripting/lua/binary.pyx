@@ -86,7 +86,7 @@ cdef size_t _size_of(Format* format) noexcept nogil:
     return 0 if option == c"s" else 1 if strchr(b"bBx", option) else 2 if strchr(b"hH", option) else 4 if option == c"f" else 8
 
 
-cdef inline size_t _place(const Format* format, size_t byte) noexcept nogil:
+cdef inline size_t _position(const Format* format, size_t byte) noexcept nogil:
     """The offset of a number's byte; `byte` counts from the least significant."""
     return format.size - 1 - byte if format.is_big_endian else byte
 
@@ -111,7 +111,7 @@ cdef double _number_of(const Format* format, const char* data) noexcept nogil:
     cdef float single
     cdef double number
     for byte in range(size):
-        bits |= <uint64_t> <unsigned char> data[_place(format, byte)] << 8 * byte
+        bits |= <uint64_t> <unsigned char> data[_position(format, byte)] << 8 * byte
     if format.option == c"f":
         single_bits = <uint32_t> bits
         memcpy(&single, &single_bits, 4)
@@ -150,7 +150,7 @@ cdef int _pack(State* state) noexcept nogil:
             bits = _bits_of(lua.checknumber(state, place), format.option)
             out = more_text(state, host, format.size)
             for byte in range(format.size):
-                out[_place(&format, byte)] = <char> (bits >> 8 * byte) if byte < 8 else 0
+                out[_position(&format, byte)] = <char> (bits >> 8 * byte) if byte < 8 else 0
             host.text.size += format.size
         place += 1
     return push_text(state, host)
@@ -224,7 +224,7 @@ cdef void push_struct(State* state, Host* host) noexcept nogil:
 # bit: numbers are taken modulo 2 ** 32, and results are signed
 
 
-cdef uint32_t _word(State* state, int place) noexcept nogil:
+cdef uint32_t _arg(State* state, int place) noexcept nogil:
     # Adding 1.5 * 2 ** 52 makes the last bit of the mantissa worth one.
     cdef double shifted = lua.checknumber(state, place) + 6755399441055744.0
     cdef uint64_t bits
@@ -232,38 +232,38 @@ cdef uint32_t _word(State* state, int place) noexcept nogil:
     return <uint32_t> bits
 
 
-cdef inline int _result(State* state, uint32_t word) noexcept nogil:
-    lua.pushnumber(state, <int32_t> word)
+cdef inline int _result(State* state, uint32_t arg) noexcept nogil:
+    lua.pushnumber(state, <int32_t> arg)
     return 1
 
 
 cdef inline int _fold(State* state, char operation) noexcept nogil:
-    cdef uint32_t other, word = _word(state, 1)
+    cdef uint32_t other, arg = _arg(state, 1)
     cdef int place
     for place in range(lua.gettop(state), 1, -1):
-        other = _word(state, place)
-        word = word & other if operation == c"&" else word | other if operation == c"|" else word ^ other
-    return _result(state, word)
+        other = _arg(state, place)
+        arg = arg & other if operation == c"&" else arg | other if operation == c"|" else arg ^ other
+    return _result(state, arg)
 
 
 cdef inline int _shift(State* state, char operation) noexcept nogil:
-    cdef uint32_t word = _word(state, 1)
-    cdef uint32_t by = _word(state, 2) & 31, back = (32 - by) & 31
+    cdef uint32_t arg = _arg(state, 1)
+    cdef uint32_t by = _arg(state, 2) & 31, back = (32 - by) & 31
     if operation == c"<":
-        return _result(state, word << by)
+        return _result(state, arg << by)
     if operation == c">":
-        return _result(state, word >> by)
+        return _result(state, arg >> by)
     if operation == c"a":
-        return _result(state, <int32_t> word >> <int> by)
-    return _result(state, word << by | word >> back if operation == c"l" else word >> by | word << back)
+        return _result(state, <int32_t> arg >> <int> by)
+    return _result(state, arg << by | arg >> back if operation == c"l" else arg >> by | arg << back)
 
 
 cdef int _tobit(State* state) noexcept nogil:
-    return _result(state, _word(state, 1))
+    return _result(state, _arg(state, 1))
 
 
 cdef int _bnot(State* state) noexcept nogil:
-    return _result(state, ~_word(state, 1))
+    return _result(state, ~_arg(state, 1))
 
 
 cdef int _band(State* state) noexcept nogil:
@@ -299,19 +299,19 @@ cdef int _ror(State* state) noexcept nogil:
 
 
 cdef int _bswap(State* state) noexcept nogil:
-    cdef uint32_t word = _word(state, 1)
-    return _result(state, word >> 24 | word >> 8 & 0xFF00 | (word & 0xFF00) << 8 | word << 24)
+    cdef uint32_t arg = _arg(state, 1)
+    return _result(state, arg >> 24 | arg >> 8 & 0xFF00 | (arg & 0xFF00) << 8 | arg << 24)
 
 
 cdef int _tohex(State* state) noexcept nogil:
     """The second argument is the number of digits; a negative one selects upper case."""
-    cdef uint32_t word = _word(state, 1)
-    cdef int64_t count = HEX_DIGITS if lua.type(state, 2) == NONE else <int32_t> _word(state, 2)
+    cdef uint32_t arg = _arg(state, 1)
+    cdef int64_t count = HEX_DIGITS if lua.type(state, 2) == NONE else <int32_t> _arg(state, 2)
     cdef char[HEX_DIGITS + 1] digits
     if count < 0:
-        snprintf(digits, sizeof(digits), "%08X", word)
+        snprintf(digits, sizeof(digits), "%08X", arg)
     else:
-        snprintf(digits, sizeof(digits), "%08x", word)
+        snprintf(digits, sizeof(digits), "%08x", arg)
     count = min(max(count, -count), <int64_t> HEX_DIGITS)
     lua.pushlstring(state, &digits[HEX_DIGITS - count], count)
     return 1

@@ -14,9 +14,9 @@ cdef struct Job:  # a script or function to run, and its keys and arguments
     int library  # a function's library; NO_LIBRARY for a script
     int key_count
     int count
-    const char** words
+    const char** argv
     const size_t* sizes
-    size_t words_bytes  # the sum of `sizes`
+    size_t args_bytes  # the sum of `sizes`
     # The reply
     void* out  # the `Request` that gets it
     bint is_counted  # the reply is an error already counted for INFO

@@ -52,14 +52,14 @@ cdef class Commands:
         cdef char[DOUBLE_BYTES_MAX] digits
         cdef const char* text
         cdef size_t size
-        cdef list words = []
-        cdef int place
-        for place in range(1, lua.gettop(state) + 1):
-            text = argument_at(state, place, digits, &size)
+        cdef list argv = []
+        cdef int position
+        for position in range(1, lua.gettop(state) + 1):
+            text = argument_at(state, position, digits, &size)
             if text == NULL:
                 return False
-            words.append(PyBytes_FromStringAndSize(text, size))
-        self.reply = self.call(words)
+            argv.append(PyBytes_FromStringAndSize(text, size))
+        self.reply = self.call(argv)
         reply[0], reply_bytes[0] = PyBytes_AS_STRING(self.reply), PyBytes_GET_SIZE(self.reply)
         return True
 
@@ -71,11 +71,11 @@ cdef class Bridge:
     caller raises it again.
     """
 
-    def __init__(self, Commands commands not None, surroundings, make_room, size_t room_bytes):
-        """`surroundings`: see node.scripting.interpreter. `make_room` collects garbage above `room_bytes`."""
+    def __init__(self, Commands commands not None, surroundings, make_room, size_t capacity_bytes):
+        """`surroundings`: see node.scripting.interpreter. `make_room` collects garbage above `capacity_bytes`."""
         self.commands, self.surroundings, self.make_room = commands, surroundings, make_room
         self._replies = Request()
-        self.host.bridge, self.host.ask, self.host.room_bytes = <void*> self, _ask, room_bytes
+        self.host.bridge, self.host.ask, self.host.capacity_bytes = <void*> self, _ask, capacity_bytes
 
     def __dealloc__(self):
         close_buffer(&self.host.text)
@@ -107,23 +107,23 @@ cdef class Bridge:
         self.heap.limit_bytes = limit_bytes
         free_spare(self.heap)
 
-    def run(self, int library, bytes name not None, int version, int key_count, list words not None):
+    def run(self, int library, bytes name not None, int version, int key_count, list argv not None):
         """Runs a library function or a script. Returns the reply, and whether it is an already counted error.
 
         Raises MemoryError.
         """
         cdef Request out = self._replies
-        cdef int at, count = <int> len(words)
+        cdef int at, count = <int> len(argv)
         cdef const char** texts = <const char**> allocate((count + 1) * (sizeof(char*) + sizeof(size_t)))
         cdef size_t* sizes = <size_t*> (texts + count)
         cdef bint is_done
         cdef Job job
-        job.library, job.key_count, job.words_bytes = library, key_count, 0
+        job.library, job.key_count, job.args_bytes = library, key_count, 0
         job.name, job.name_bytes = PyBytes_AS_STRING(name), PyBytes_GET_SIZE(name)
-        job.count, job.words, job.sizes = count, texts, sizes
+        job.count, job.argv, job.sizes = count, texts, sizes
         for at in range(count):
-            texts[at], sizes[at] = PyBytes_AS_STRING(words[at]), PyBytes_GET_SIZE(words[at])
-            job.words_bytes += sizes[at]
+            texts[at], sizes[at] = PyBytes_AS_STRING(argv[at]), PyBytes_GET_SIZE(argv[at])
+            job.args_bytes += sizes[at]
         out.out_bytes, out.version = 0, version
         is_done = self.perform(&job, out)
         free(texts)
@@ -135,9 +135,9 @@ cdef class Bridge:
 
     cdef bint fits(self, size_t size) except -1:
         """Whether Lua has memory for `size` more bytes of values."""
-        if self.heap.used_bytes + size > self.host.room_bytes:
+        if self.heap.used_bytes + size > self.host.capacity_bytes:
             self.make_room()
-        return self.heap.used_bytes + size <= self.host.room_bytes
+        return self.heap.used_bytes + size <= self.host.capacity_bytes
 
     cdef bint perform(self, Job* job, Request out) noexcept:
         """Runs a job and replies. False if memory ran out outside the script: the state is then unusable."""
@@ -164,8 +164,8 @@ cdef int _perform(State* state) noexcept nogil:
     cdef bint is_done
     if is_script:
         push_kept(state, host, SCRIPT_GLOBALS)
-        _set_words(state, host, KEYS, job, 0, job.key_count)
-        _set_words(state, host, ARGV, job, job.key_count, job.count)
+        _set_args(state, host, KEYS, job, 0, job.key_count)
+        _set_args(state, host, ARGV, job, job.key_count, job.count)
         push_kept(state, host, SCRIPTS)
     else:
         push_kept(state, host, LIBRARIES)
@@ -179,31 +179,31 @@ cdef int _perform(State* state) noexcept nogil:
     else:
         lua.getfield(state, -1, b"callback")
         lua.replace(state, -2)
-        _push_words(state, job, 0, job.key_count)
-        _push_words(state, job, job.key_count, job.count)
+        _push_args(state, job, 0, job.key_count)
+        _push_args(state, job, job.key_count, job.count)
     is_done = _run_protected(state, host, 0 if is_script else 2)
-    if is_script and job.words_bytes + job.count > LONG:  # short arguments may stay until the next script
+    if is_script and job.args_bytes + job.count > LONG:  # short arguments may stay until the next script
         lua.pushvalue(state, 2)
-        _set_words(state, host, KEYS, job, 0, 0)
-        _set_words(state, host, ARGV, job, 0, 0)
+        _set_args(state, host, KEYS, job, 0, 0)
+        _set_args(state, host, ARGV, job, 0, 0)
         pop(state, 1)
     _reply(state, host, job, <Request> job.out, is_done)
     return 0
 
 
-cdef void _push_words(State* state, const Job* job, int first, int end) noexcept nogil:
+cdef void _push_args(State* state, const Job* job, int first, int end) noexcept nogil:
     """Pushes a table of the request's arguments from `first` to before `end`."""
     cdef int at
     lua.createtable(state, end - first, 0)
     for at in range(first, end):
-        lua.pushlstring(state, job.words[at], job.sizes[at])
+        lua.pushlstring(state, job.argv[at], job.sizes[at])
         lua.rawseti(state, -2, at - first + 1)
 
 
-cdef void _set_words(State* state, Host* host, Kept name, const Job* job, int first, int end) noexcept nogil:
-    """Like `_push_words`, but stores the table in field `name` of the table on top of the stack."""
+cdef void _set_args(State* state, Host* host, Kept name, const Job* job, int first, int end) noexcept nogil:
+    """Like `_push_args`, but stores the table in field `name` of the table on top of the stack."""
     push_kept(state, host, name)
-    _push_words(state, job, first, end)
+    _push_args(state, job, first, end)
     lua.rawset(state, -3)
 
 

@@ -88,8 +88,8 @@ cdef inline void _put(Job* job, char letter) noexcept nogil:
     job.host.text.size += 1
 
 
-cdef void _refuse(Job* job, int place, const char* why) noexcept nogil:
-    lua.fail(job.state, b"Cannot serialise %s: %s", lua.type_name(job.state, lua.type(job.state, place)), why)
+cdef void _reject(Job* job, int position, const char* why) noexcept nogil:
+    lua.fail(job.state, b"Cannot serialise %s: %s", lua.type_name(job.state, lua.type(job.state, position)), why)
 
 
 cdef void _put_value(Job* job) noexcept nogil:
@@ -109,12 +109,12 @@ cdef void _put_value(Job* job) noexcept nogil:
     elif kind == NIL or kind == POINTER:
         add_text(state, job.host, b"null", 4)
     else:
-        _refuse(job, -1, b"type not supported")
+        _reject(job, -1, b"type not supported")
 
 
-cdef void _put_string(Job* job, int place) noexcept nogil:
+cdef void _put_string(Job* job, int position) noexcept nogil:
     cdef size_t at, size, piece
-    cdef const char* text = lua.tolstring(job.state, place, &size)
+    cdef const char* text = lua.tolstring(job.state, position, &size)
     cdef char* out
     cdef unsigned char letter
     _put(job, c'"')
@@ -137,15 +137,15 @@ cdef void _put_string(Job* job, int place) noexcept nogil:
     _put(job, c'"')
 
 
-cdef void _put_number(Job* job, int place) noexcept nogil:
-    cdef double number = lua.tonumber(job.state, place)
+cdef void _put_number(Job* job, int position) noexcept nogil:
+    cdef double number = lua.tonumber(job.state, position)
     cdef char* out = more_text(job.state, job.host, NUMBER_BYTES_MAX)
     if job.options.precision == PRECISION_MAX and -1e14 < number < 1e14 and number == <double> <int64_t> number:
         if number or not signbit(number):
             job.host.text.size += write_integer(out, <int64_t> number)
             return
     if not isfinite(number) and not job.options.encodes_invalid:
-        _refuse(job, place, b"must not be NaN or Inf")
+        _reject(job, position, b"must not be NaN or Inf")
     elif not isfinite(number) and job.options.encodes_invalid == AS_NULL:
         add_text(job.state, job.host, b"null", 4)
     elif isnan(number):
@@ -199,7 +199,7 @@ cdef int _array_length(Job* job) noexcept nogil:
         pop(state, 1)
     if options.sparse_ratio and largest > count * options.sparse_ratio and largest > options.sparse_safe:
         if not options.converts_sparse:
-            _refuse(job, -1, b"excessively sparse array")
+            _reject(job, -1, b"excessively sparse array")
         return -1
     return <int> min(largest, <double> INT32_MAX) if count else -1
 
@@ -222,7 +222,7 @@ cdef void _put_object(Job* job) noexcept nogil:
             _put_number(job, -2)
             _put(job, c'"')
         else:
-            _refuse(job, -2, b"table key must be a number or string")
+            _reject(job, -2, b"table key must be a number or string")
         _put(job, c":")
         _put_value(job)
         pop(state, 1)
@@ -465,10 +465,10 @@ cdef Options* _options_of(State* state, int most) noexcept nogil:
     return _options(state)
 
 
-cdef int _number_option(State* state, int place, int* option, int least, int most) noexcept nogil:
+cdef int _number_option(State* state, int position, int* option, int least, int most) noexcept nogil:
     cdef ssize_t given
-    if lua.type(state, place) != NIL:
-        given = lua.checkinteger(state, place)
+    if lua.type(state, position) != NIL:
+        given = lua.checkinteger(state, position)
         if not least <= given <= most:
             lua.argerror(state, 1, lua.pushfstring(state, b"expected integer between %d and %d", least, most))
         option[0] = <int> given

@@ -16,7 +16,7 @@ from node.scripting.lua.api cimport (
 
 cdef enum:
     NESTING_MAX = 16
-    ROOM_MAX = 1024  # most elements to preallocate before they are read
+    CAPACITY_MAX = 1024  # most elements to preallocate before they are read
 
     # Type bytes. Those of one kind are consecutive, each for twice the width of the previous one.
     FIXMAP = 0x80
@@ -41,13 +41,13 @@ cdef enum:
 
 cdef int _pack(State* state) noexcept nogil:
     cdef Host* host = host_of(state)
-    cdef int place, count = lua.gettop(state)
+    cdef int position, count = lua.gettop(state)
     if not count:
         lua.argerror(state, 0, b"MessagePack pack needs input.")
     need_stack(state, 4 * NESTING_MAX, b"too many arguments")
     host.text.size = 0
-    for place in range(1, count + 1):
-        lua.pushvalue(state, place)
+    for position in range(1, count + 1):
+        lua.pushvalue(state, position)
         _put_value(state, host, 0)
     return push_text(state, host)
 
@@ -223,7 +223,7 @@ cdef void _read_string(Reader* reader, uint64_t size) noexcept nogil:
 
 cdef void _read_array(Reader* reader, uint64_t count) noexcept nogil:
     cdef uint64_t at
-    lua.createtable(reader.state, <int> min(count, <uint64_t> ROOM_MAX), 0)
+    lua.createtable(reader.state, <int> min(count, <uint64_t> CAPACITY_MAX), 0)
     for at in range(count):
         _read_value(reader)
         lua.rawseti(reader.state, -2, <int> at + 1)

@@ -10,4 +10,4 @@ cdef enum Written:
 cdef const char* push_reply(State* state, Host* host, const char* reply) noexcept nogil
 cdef void push_error(State* state, Host* host, const char* text, size_t size) noexcept nogil
 cdef Written write_reply(State* state, Host* host, Request out) noexcept nogil
-cdef const char* argument_at(State* state, int place, char* digits, size_t* size) noexcept nogil
+cdef const char* argument_at(State* state, int position, char* digits, size_t* size) noexcept nogil

@@ -19,15 +19,15 @@ cdef enum:
     FORMAT_BYTES = 3  # of a verbatim string
 
 
-cdef const char* argument_at(State* state, int place, char* digits, size_t* size) noexcept nogil:
+cdef const char* argument_at(State* state, int position, char* digits, size_t* size) noexcept nogil:
     """Converts a stack value to a command argument; NULL if it is neither a string nor a number."""
-    cdef int kind = lua.type(state, place)
+    cdef int kind = lua.type(state, position)
     cdef double number
     if kind == STRING:
-        return lua.tolstring(state, place, size)
+        return lua.tolstring(state, position, size)
     if kind != NUMBER:
         return NULL
-    number = lua.tonumber(state, place)
+    number = lua.tonumber(state, position)
     size[0] = write_double(digits, 0 if number == 0 else number)  # never -0
     return digits
 
@@ -154,7 +154,7 @@ cdef struct Writing:
 cdef Written write_reply(State* state, Host* host, Request out) noexcept nogil:
     """Replies with the value on top of the stack. Any result but WHOLE leaves a partial reply."""
     cdef Writing writing
-    writing.state, writing.host, writing.end, writing.depth = state, host, out.out_bytes + host.room_bytes, 0
+    writing.state, writing.host, writing.end, writing.depth = state, host, out.out_bytes + host.capacity_bytes, 0
     out.may_cut = True
     written = _write(&writing, out)
     out.may_cut = False
