@@ -11,7 +11,7 @@ SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable data-plane
+.PHONY: help up down test quick slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect"
@@ -26,7 +26,7 @@ help:
 	@echo "make format       let ruff format the code"
 	@echo "make bench        one node beside Valkey and Redis: rates, memory per key, the CPU of every command"
 	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it"
-	@echo "make wheel        build a wheel with the compiled data plane, for machines like this one without a compiler"
+	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
 	@echo "make lowest       run the tests with the lowest versions that pyproject.toml allows"
 	@echo "make constraints  write the versions that make newest has tested into constraints.txt"
@@ -54,11 +54,11 @@ define INSTALL_ALL
 	@$(BIN)/python .ci/needs > $(VENV)/needs.txt
 	@$(PIP_INSTALL) --requirement $(VENV)/needs.txt
 	@.ci/headers $(BIN)/python
-	@$(MAKE) --no-print-directory --jobs 2 editable data-plane EXTRA='$(1)'
+	@$(MAKE) --no-print-directory --jobs 2 editable extensions EXTRA='$(1)'
 endef
 
 define COMPILE
-	@echo "Compiling the data plane ..."
+	@echo "Compiling the Cython modules ..."
 	@$(BIN)/python setup.py --quiet build_ext --inplace
 endef
 
@@ -71,7 +71,7 @@ editable:
 	@SHOAL_COMPILED_APART=yes $(PIP_INSTALL) --no-build-isolation --use-pep517 --editable '.$(EXTRA)'
 	@$(BYTECODE)
 
-data-plane:
+extensions:
 	$(COMPILE)
 
 # pip, setuptools and Cython start several times, and are compiled once.

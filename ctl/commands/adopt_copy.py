@@ -19,9 +19,9 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.errors import CtlError, UsageError
+from ctl.execute.create import ip_of
 from ctl.execute.local import ports
 from ctl.execute.local.adopt import Adopted, adopt_folders, adopt_local, without_data
-from ctl.execute.create import ip_of
 from ctl.execute.local.cluster import LocalCluster
 from ctl.render import machine
 from ctl.render.console import say

@@ -14,11 +14,11 @@ from ctl.commands.backup_series import Repeating
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
 from ctl.commands.pages import html_option, refuse_unwritable, write_pages
 from ctl.errors import UsageError
-from ctl.execute.backup.take import Ask, plan_backup, take_backup
 from ctl.execute.backup.files import check_new, remove_abandoned
 from ctl.execute.backup.schedule import RestoreTest, Schedule
 from ctl.execute.backup.series import is_folder_of_backups
 from ctl.execute.backup.store import Store
+from ctl.execute.backup.take import Ask, plan_backup, take_backup
 from ctl.execute.local.cluster import server_command
 from ctl.plan.backup import Manifest
 from ctl.plan.backup_series import Taken

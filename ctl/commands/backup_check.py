@@ -12,11 +12,11 @@ import click
 
 from ctl.commands.common import ENDS, run
 from ctl.errors import EXIT_FAILED
-from ctl.execute.backup.take import Meter
 from ctl.execute.backup.files import partial_directory, read_manifest, verify
 from ctl.execute.backup.schedule import RestoreTest
 from ctl.execute.backup.series import is_here, read_all, read_record, write_record
 from ctl.execute.backup.store import Store
+from ctl.execute.backup.take import Meter
 from ctl.plan.backup import BackupError, Manifest
 from ctl.plan.backup_series import PARTLY_REMOVED, Taken, latest_good
 from ctl.render import backup as show

@@ -11,9 +11,9 @@ import trio
 from ctl.commands.common import ENDS, run
 from ctl.commands.pages import write_pages
 from ctl.errors import CtlError, UsageError
-from ctl.execute.backup.take import Ask
 from ctl.execute.backup.schedule import Schedule, add_backup
 from ctl.execute.backup.series import read_all
+from ctl.execute.backup.take import Ask
 from ctl.render import backup as show
 from ctl.render.backup_page import backup_page
 from ctl.render.console import say, stdout

@@ -24,12 +24,12 @@ from ctl.commands.pages import html_option, refuse_unwritable, write_pages
 from ctl.commands.sentinels import sentinel_target, watch_options
 from ctl.errors import CtlError
 from ctl.execute.change import Result, Where, check_may_begin, run_change
-from ctl.execute.slots.estimate import costs_of
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.journal import at_work, unfinished
-from ctl.execute.slots.room import find_shortages
 from ctl.execute.sentinel.gather import Watch
+from ctl.execute.slots.estimate import costs_of
+from ctl.execute.slots.room import find_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.moves import risks_of

@@ -38,8 +38,8 @@ from ctl.execute.gather import gather_only
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import Directive, parse_options
-from ctl.execute.runner import run as run_plan
 from ctl.execute.local.start import start_nodes
+from ctl.execute.runner import run as run_plan
 from ctl.plan.create import Layout, plan_create, plan_layout
 from ctl.plan.durable import durable_directives
 from ctl.plan.engines import refuse_clash

@@ -29,13 +29,13 @@ from ctl.commands.common import (
 )
 from ctl.commands.dashboard_site import Site
 from ctl.errors import UsageError
+from ctl.execute.dashboard.access import USER, Gate, is_this_machine
 from ctl.execute.dashboard.changer import Changer, environment_of
 from ctl.execute.dashboard.details import CloserLooks
-from ctl.execute.dashboard.access import USER, Gate, is_this_machine
 from ctl.execute.dashboard.observer import Observer
+from ctl.execute.dashboard.web import listen, port_of, serve
 from ctl.execute.tls import tls_server
 from ctl.execute.watch import Sampler
-from ctl.execute.dashboard.web import listen, port_of, serve
 from ctl.render.console import say
 from ctl.snapshot import Address
 from ctl.text import json_text

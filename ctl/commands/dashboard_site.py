@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator
 from importlib.resources import files
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute.dashboard.changer import Changer
 from ctl.execute.dashboard.access import HEADERS, Gate, text
+from ctl.execute.dashboard.changer import Changer
 from ctl.execute.dashboard.observer import Observer
 from ctl.execute.dashboard.web import Reply, Request
 from ctl.render import dashboard

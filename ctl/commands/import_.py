@@ -27,10 +27,10 @@ from ctl.commands.restore import existing_of, finish, wanted
 from ctl.errors import UsageError
 from ctl.execute.backup.take import Meter
 from ctl.execute.fleet import Credentials
-from ctl.execute.importing.run import Order, at_source, look_at_server, look_at_target, run_import
 from ctl.execute.importing.cutover import reopen
 from ctl.execute.importing.file import files_of, import_files, look_at_files
 from ctl.execute.importing.live import follow
+from ctl.execute.importing.run import Order, at_source, look_at_server, look_at_target, run_import
 from ctl.execute.restore.run import Into
 from ctl.plan.import_ import Mode, Origin, plan_reopening
 from ctl.render import backup as show

@@ -9,10 +9,10 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
 from ctl.errors import CtlError
-from ctl.execute.local import cluster as local
 from ctl.execute.fleet import Fleet
-from ctl.execute.local.keep import keep
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.keep import keep
 from ctl.render import machine
 from ctl.render.console import say
 from ctl.render.words import plural

@@ -11,9 +11,9 @@ from ctl.commands.changing import Terms, build, change_options, make_change
 from ctl.commands.common import Target, Verb
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
+from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
-from ctl.execute.local.versions import version_of
 from ctl.plan.change import Change
 from ctl.plan.rolling import Program, already_running, plan_upgrade, refuse_mix, upgrade_steps
 from ctl.render.words import plural

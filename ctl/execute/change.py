@@ -27,11 +27,11 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.journal import Journal, Unfinished, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked
-from ctl.execute.slots.move_step import Meter, Movers, Numbered
-from ctl.execute.slots.room import find_shortages
 from ctl.execute.sentinel.deployment import WatchedDeployment
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.site import Site, addresses
+from ctl.execute.slots.move_step import Meter, Movers, Numbered
+from ctl.execute.slots.room import find_shortages
 from ctl.execute.slots.slot_move import agreed
 from ctl.execute.upgrade import revive
 from ctl.plan.change import Attach, Change, Move, Pause, Restart, Step, check_current, is_lasting, undo_of

@@ -12,14 +12,14 @@ from typing import TypeVar
 import trio
 
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError, UsageError
-from ctl.execute.local import cluster as local
-from ctl.execute.local import ports
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only, some_are_silent
+from ctl.execute.local import cluster as local
+from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_conf import Directive
-from ctl.execute.runner import run
 from ctl.execute.local.versions import servers_of
+from ctl.execute.runner import run
 from ctl.plan.create import in_cluster, plan_create, plan_layout, primary_count, refuse_unless_empty
 from ctl.plan.settle import plan_settle
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted

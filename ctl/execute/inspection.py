@@ -15,10 +15,10 @@ from collections.abc import Iterable
 from functools import partial
 
 from ctl.errors import CtlError
-from ctl.execute.slots import estimate
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
+from ctl.execute.slots import estimate
 from ctl.inspection import (
     NO_FACTS,
     Inspection,

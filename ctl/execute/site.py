@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 import trio
 
 from ctl.errors import UnreachableError
-from ctl.execute.local import growth as local_growth
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.local import growth as local_growth
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import Lock
 from ctl.plan.change import Roster

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
-from ctl.execute.local import growth as local_growth
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, gather_only, refused
-from ctl.execute.local.keep import keep
+from ctl.execute.local import growth as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
+from ctl.execute.local.keep import keep
+from ctl.execute.local.trial import try_out
 from ctl.execute.passwords import Rotation
 from ctl.execute.runner import run
 from ctl.execute.settle import mend
 from ctl.execute.site import Site, addresses
-from ctl.execute.local.trial import try_out
 from ctl.execute.upgrade import restart
 from ctl.execute.users import give_users, save, shared_users, take_users
 from ctl.inspection import parse_library_codes

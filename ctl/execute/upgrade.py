@@ -18,17 +18,17 @@ from collections.abc import Callable, Iterable
 import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
-from ctl.execute.local import cluster as local
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only
-from ctl.execute.local.keep import keep
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.keep import keep
 from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
+from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import OperatorRestarts
 from ctl.execute.rolling import LOOK_EVERY_S, hand_over, lacking, unwell
 from ctl.execute.site import Site
 from ctl.execute.users import give_users, save, users_of
-from ctl.execute.local.versions import servers_of, version_of
 from ctl.plan.change import Change, Restart
 from ctl.plan.hearing import STEADY_S, Hearing
 from ctl.plan.users import Users, is_changed

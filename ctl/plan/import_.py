@@ -2,8 +2,9 @@
 
 The replication stream (or AOF) of a standalone server has commands whose keys are spread over the cluster.
 Most have one key. Multi-key commands such as MSET and DEL are just many commands in one, and are split. The
-rest (RENAME, SUNIONSTORE, …) have to run on a node that has all their keys; see `ctl.execute.importing.apply`.
-Commands that would destroy the cluster's own data (FLUSHALL, SWAPDB) are never imported.
+rest (RENAME, SUNIONSTORE, …) have to run on a node that has all their keys; see
+`ctl.execute.importing.apply`. Commands that would destroy the cluster's own data (FLUSHALL, SWAPDB) are never
+imported.
 """
 
 from __future__ import annotations

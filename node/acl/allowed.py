@@ -9,7 +9,7 @@ a user's memory. So users share them: a set in use is never changed, only copied
 
 from __future__ import annotations
 
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import Flag
 
 

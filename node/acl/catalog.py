@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import cached_property
 
-from node.registry.registry import Command, Table
+from node.registry.command import Command
+from node.registry.registry import Table
 
 CATEGORIES = (
     b"keyspace", b"read", b"write", b"set", b"sortedset", b"list", b"hash", b"string", b"array",

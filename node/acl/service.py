@@ -1,9 +1,9 @@
 """Access control: who clients are, and what they may do.
 
-A session always belongs to a user: `default` until it logs in. Most users may do everything, and nothing is
-checked for them. Requests of other users (`session.restricted`) are checked in the engine where possible
-(`node.engine.rights`), else against the user's selectors on the dispatcher's full path. Commands from the
-primary and from the AOF belong to no user and are not checked.
+A client always belongs to a user: `default` until it logs in. Most users may do everything, and nothing is
+checked for them. Requests of other users (`client.rights is not None`) are checked in the engine where
+possible (`node.engine.rights`), else against the user's selectors (`Acl.refusal`). Commands from the primary
+and from the AOF belong to no user and are not checked.
 
 A change to a user takes effect at once: for the next command, for commands queued in a transaction (checked
 again at EXEC) and for a blocked command that is about to be served. Clients are disconnected if their user is
@@ -29,17 +29,18 @@ from node.acl.user import DEFAULT, Login, User, default_user, password_hash
 from node.acl.uses import Request
 from node.base.clock import Clock
 from node.base.errors import CommandError
-from node.base.tokens import quote
-from node.client.registry import Clients
+from node.base.quoting import quote
+from node.client.client import Client
 from node.client.lines import client_line
+from node.client.registry import Clients
 from node.config.config import Config
 from node.config.file import COMMAND_LINE, ConfigFileError, Line
 from node.config.rewrite import read_text, replace_file
 from node.config.table import ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, REQUIREPASS
 from node.observe.info import Item, Sources
 from node.observe.log import Log
-from node.registry.registry import Command, Table
-from node.client.session import Session
+from node.registry.command import Command
+from node.registry.registry import Table
 from node.values.glob import Matcher
 
 INTERNAL_USER = b"internal connection"
@@ -203,74 +204,73 @@ class Acl:
     def sorted_users(self) -> list[User]:
         return [self.users[name] for name in sorted(self.users)]
 
-    def begin(self, session: Session) -> None:
+    def begin(self, client: Client) -> None:
         """Assigns a new or RESET connection to `default`, logged in if that user needs no password."""
-        self._become(session, DEFAULT, logged_in=not self.required)
+        self._become(client, DEFAULT, logged_in=not self.required)
 
-    def authenticate(self, session: Session, name: bytes, password: bytes, command: bytes) -> bool:
-        """Logs `session` in. Returns False and changes nothing if the name or password is wrong.
+    def authenticate(self, client: Client, name: bytes, password: bytes, command: bytes) -> bool:
+        """Logs `client` in. Returns False and changes nothing if the name or password is wrong.
 
         `command` is the name of the requesting command, for the ACL log. Raises CommandError when a node
         cannot log in here.
         """
         if name == INTERNAL_USER:
-            return self._authenticate_node(session, password, command)
+            return self._authenticate_node(client, password, command)
         given = password_hash(password)  # for unknown users too, so timing does not reveal which exist
         user = self.users.get(name)
         if user is None or not user.accepts(given):
-            self._note(session, Reason.AUTH, _context(session), command, name)
+            self._note(client, Reason.AUTH, _context(client), command, name)
             return False
-        self._become(session, name, logged_in=True)
+        self._become(client, name, logged_in=True)
         if not user.no_password:
-            session.password = user.passwords[user.passwords.index(given)]  # one object for all its sessions
-            user.logins[session.password] = Login(self._clock.now_ms, session)
+            client.password = user.passwords[user.passwords.index(given)]  # one object for all its clients
+            user.logins[client.password] = Login(self._clock.now_ms, client)
         return True
 
-    def identify(self, session: Session, names: Sequence[bytes]) -> None:
+    def identify(self, client: Client, names: Sequence[bytes]) -> None:
         """Logs a new connection in as the first enabled user among the `names` in its certificate."""
         for name in names:
             user = self.users.get(name)
             if user is not None and user.enabled:
-                self._become(session, name, logged_in=True)
+                self._become(client, name, logged_in=True)
                 return
         if names:
-            self._note(session, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
+            self._note(client, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
 
-    def _authenticate_node(self, session: Session, secret: bytes, command: bytes) -> bool:
+    def _authenticate_node(self, client: Client, secret: bytes, command: bytes) -> bool:
         """A node may do nothing but fetch slots."""
         if self.node_secrets is None:
             raise CommandError(b"ERR Cannot authenticate as an internal connection on non-cluster instances")
         if not sum(compare_digest(secret, known) for known in self.node_secrets()):
-            self._note(session, Reason.AUTH, _context(session), command, INTERNAL_USER)
+            self._note(client, Reason.AUTH, _context(client), command, INTERNAL_USER)
             raise CommandError(b"WRONGPASS invalid internal password")
         self._node_user = self.rules.new_user(INTERNAL_USER)
         for rule in (b"on", b"+cluster|syncslots"):
             self.rules.apply(self._node_user, rule)
-        self._become(session, INTERNAL_USER, logged_in=True)
+        self._become(client, INTERNAL_USER, logged_in=True)
         return True
 
-    def _user_of(self, session: Session) -> User:
-        return self._node_user if session.user == INTERNAL_USER else self.users[session.user]
+    def _user_of(self, client: Client) -> User:
+        return self._node_user if client.user == INTERNAL_USER else self.users[client.user]
 
-    def _become(self, session: Session, name: bytes, logged_in: bool) -> None:
-        session.user, session.password = name, b""
-        session.authenticated = logged_in
-        session.restrict(self._user_of(session))
+    def _become(self, client: Client, name: bytes, logged_in: bool) -> None:
+        client.user, client.password = name, b""
+        client.authenticated = logged_in
+        client.restrict(self._user_of(client))
         if logged_in:
-            session.transport.trust()
-        session.update_guard()
+            client.trust()
 
     # Authorisation
 
-    def denial(self, session: Session, command: Command, argv: list[bytes]) -> Denial | None:
-        """Why `session` may not run a request; None if it may. Logs nothing."""
-        if not session.restricted or session.from_primary:
+    def denial(self, client: Client, command: Command, argv: list[bytes]) -> Denial | None:
+        """Why `client` may not run a request; None if it may. Logs nothing."""
+        if not client.rights is not None or client.from_primary:
             return None
-        return self.denial_of(self._user_of(session), session, command, argv)
+        return self.denial_of(self._user_of(client), client, command, argv)
 
-    def denial_of(self, user: User, session: Session, command: Command, argv: list[bytes]) -> Denial | None:
-        """Why `user` may not run a request in the database that `session` has selected."""
-        request = _request(session, command, argv)
+    def denial_of(self, user: User, client: Client, command: Command, argv: list[bytes]) -> Denial | None:
+        """Why `user` may not run a request in the database that `client` has selected."""
+        request = _request(client, command, argv)
         worst = (Reason.DATABASE, 0)
         for selector in user.selectors:
             found = selector.hindrance(request)
@@ -281,43 +281,38 @@ class Acl:
         what = argv[at] if at else command.title
         return Denial(reason, what, user.name, command.title)
 
-    def refusal(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
+    def refusal(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """The error text for a denied request, or None. Adds the denial to the ACL log."""
-        denial = self.noted(session, command, argv, _context(session))
+        denial = self.noted(client, command, argv, _context(client))
         return None if denial is None else b"NOPERM " + denial.text()
 
-    def refusal_in_exec(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
+    def refusal_in_exec(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """Like `refusal`, for a command that was still allowed when it was queued."""
-        denial = self.noted(session, command, argv, Context.MULTI)
+        denial = self.noted(client, command, argv, Context.MULTI)
         return None if denial is None else _NO_LONGER + _REASONS[denial.reason]
 
-    def refusal_after_wait(self, session: Session, argv: list[bytes]) -> bytes | None:
-        """Like `refusal`, for a command that was blocked while the user's rights changed."""
-        command = session.last_command
-        return None if command is None else self.refusal(session, command, argv)
-
-    def refusal_of_script(self, session: Session, command: Command, argv: list[bytes]) -> bytes | None:
-        """Like `refusal`, for a command called by a script of `session`."""
-        denial = self.noted(session, command, argv, Context.LUA)
+    def refusal_of_script(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
+        """Like `refusal`, for a command called by a script of `client`."""
+        denial = self.noted(client, command, argv, Context.LUA)
         return None if denial is None else b"NOPERM ACL failure in script: " + denial.text()
 
-    def noted(self, session: Session, command: Command, argv: list[bytes], context: Context) -> Denial | None:
+    def noted(self, client: Client, command: Command, argv: list[bytes], context: Context) -> Denial | None:
         """Like `denial`, but also adds the denial to the ACL log."""
-        denial = self.denial(session, command, argv)
+        denial = self.denial(client, command, argv)
         if denial is not None:
-            self._note(session, denial.reason, context, denial.what, denial.user)
+            self._note(client, denial.reason, context, denial.what, denial.user)
         return denial
 
-    def _note(self, session: Session, reason: Reason, context: Context, what: bytes, user: bytes) -> None:
-        self.log.add(reason, context, what, user, self.client_line(session), self._clock.now_ms)
+    def _note(self, client: Client, reason: Reason, context: Context, what: bytes, user: bytes) -> None:
+        self.log.add(reason, context, what, user, self.client_line(client), self._clock.now_ms)
 
-    def client_line(self, session: Session) -> bytes:
-        """The session's line of CLIENT LIST."""
-        return client_line(session, self._clock.steady_ms)
+    def client_line(self, client: Client) -> bytes:
+        """The client's line of CLIENT LIST."""
+        return client_line(client, self._clock.steady_ms)
 
     # Changes
 
-    def set_user(self, caller: Session, name: bytes, words: Sequence[bytes]) -> None:
+    def set_user(self, caller: Client, name: bytes, words: Sequence[bytes]) -> None:
         """Creates or changes a user, applying all of the rules or none. Raises CommandError."""
         if not valid_name(name):
             raise CommandError(b"ERR Usernames can't contain spaces or null characters")
@@ -339,7 +334,7 @@ class Acl:
         if before is not None:
             self._user_changed(before, user, caller)
 
-    def delete_users(self, caller: Session, names: Iterable[bytes]) -> int:
+    def delete_users(self, caller: Client, names: Iterable[bytes]) -> int:
         """Deletes users and disconnects their clients; returns how many existed. Raises CommandError."""
         names = list(names)
         if DEFAULT in names:
@@ -348,11 +343,11 @@ class Acl:
         for name in names:
             if self.users.pop(name, None) is not None:
                 deleted += 1
-                for session in self._sessions_of(name):
-                    self._expel(session, caller)
+                for client in self._clients_of(name):
+                    self._expel(client, caller)
         return deleted
 
-    def load(self, caller: Session) -> None:
+    def load(self, caller: Client) -> None:
         """ACL LOAD: replaces the users, or keeps them if the file is invalid. Raises CommandError."""
         if not self._config[ACLFILE]:
             raise CommandError(_NO_FILE)
@@ -369,8 +364,8 @@ class Acl:
             if name in users:
                 self._user_changed(before[name], users[name], caller)
             else:
-                for session in self._sessions_of(name):
-                    self._expel(session, caller)
+                for client in self._clients_of(name):
+                    self._expel(client, caller)
 
     def save(self) -> None:
         """ACL SAVE. Raises CommandError."""
@@ -402,31 +397,30 @@ class Acl:
 
     # Clients
 
-    def clients_by_password(self, user: User) -> dict[bytes, list[Session]]:
+    def clients_by_password(self, user: User) -> dict[bytes, list[Client]]:
         """The user's clients, by the hash of the password that they logged in with, even a removed one.
 
         Replicas are left out: nodes log in with masterauth.
         """
-        found: dict[bytes, list[Session]] = {known: [] for known in user.passwords}
-        for session in self._sessions_of(user.name):
-            if session.password and not session.is_replica:
-                found.setdefault(session.password, []).append(session)
+        found: dict[bytes, list[Client]] = {known: [] for known in user.passwords}
+        for client in self._clients_of(user.name):
+            if client.password and not client.is_replica:
+                found.setdefault(client.password, []).append(client)
         return found
 
-    def _sessions_of(self, name: bytes) -> list[Session]:
+    def _clients_of(self, name: bytes) -> list[Client]:
         return [each for each in self._clients if each.user == name and not each.from_primary]
 
-    def _user_changed(self, before: User, user: User, caller: Session) -> None:
+    def _user_changed(self, before: User, user: User, caller: Client) -> None:
         lost = _lost_channels(before, user)
-        for session in self._sessions_of(user.name):
-            session.restrict(user)
-            session.update_guard()
-            if lost is not None and _listens_beyond(session, lost):
-                _close(session, caller)
+        for client in self._clients_of(user.name):
+            client.restrict(user)
+            if lost is not None and _listens_beyond(client, lost):
+                _close(client, caller)
 
-    def _expel(self, session: Session, caller: Session) -> None:
-        self._become(session, DEFAULT, logged_in=False)
-        _close(session, caller)
+    def _expel(self, client: Client, caller: Client) -> None:
+        self._become(client, DEFAULT, logged_in=False)
+        _close(client, caller)
 
     def info(self) -> Sources:
         """Fields of INFO stats."""
@@ -441,12 +435,12 @@ class Acl:
         }
 
 
-def _request(session: Session, command: Command, argv: list[bytes]) -> Request:
-    return Request(command, argv, session.database.index, len(session.call.databases))
+def _request(client: Client, command: Command, argv: list[bytes]) -> Request:
+    return Request(command, argv, client.database.index, len(client.databases))
 
 
-def _context(session: Session) -> Context:
-    return Context.TOPLEVEL if session.queue is None else Context.MULTI
+def _context(client: Client) -> Context:
+    return Context.TOPLEVEL if client.transaction is None else Context.MULTI
 
 
 def _unmatched(word: bytes) -> str:
@@ -471,9 +465,9 @@ def _lost_channels(before: User, user: User) -> dict[bytes, Matcher] | None:
     return None if kept else allowed
 
 
-def _listens_beyond(session: Session, allowed: dict[bytes, Matcher]) -> bool:
-    """Whether the session has a subscription that is no longer allowed."""
-    mine = session.subscriptions
+def _listens_beyond(client: Client, allowed: dict[bytes, Matcher]) -> bool:
+    """Whether the client has a subscription that is no longer allowed."""
+    mine = client.subscriptions
     if mine is None:
         return False
     plain = [*mine.channels, *mine.shard_channels]
@@ -482,12 +476,12 @@ def _listens_beyond(session: Session, allowed: dict[bytes, Matcher]) -> bool:
     )
 
 
-def _close(session: Session, caller: Session) -> None:
+def _close(client: Client, caller: Client) -> None:
     """Closes the connection at once, or after the reply if it is the caller's own."""
-    if session is caller:
-        session.close_after_reply()
+    if client is caller:
+        client.close_after_reply()
     else:
-        session.transport.close(after_output=False)
+        client.close()
 
 
 def _config_line(user: User) -> bytes:

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from node.acl.selector import Selector
 from node.acl.uses import names_databases, needed_of, uses_database
+from node.client.client import Client
 from node.engine.rights import Patterns, Rights
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import Flag
-from node.client.session import Session
 
 DEFAULT = b"default"
 
@@ -27,10 +27,10 @@ def password_hash(password: bytes) -> bytes:
 
 
 class Login(NamedTuple):
-    """The time and session of a login; the connection may have closed since."""
+    """The time and client of a login; the connection may have closed since."""
 
     at_ms: int
-    session: Session
+    client: Client
 
 
 class User:
@@ -71,7 +71,7 @@ class User:
 
     @property
     def rights(self) -> Rights:
-        """The cache of this user's permissions; created for its first session."""
+        """The cache of this user's permissions; created for its first client."""
         if self._rights is None:
             self._rights = Rights(self._allowance, self._reads_every_key)
         return self._rights
@@ -88,7 +88,7 @@ class User:
 
     @property
     def is_restricted(self) -> bool:
-        """Whether requests need checking at all; cached from this user's first session on."""
+        """Whether requests need checking at all; cached from this user's first client on."""
         if self._is_restricted is None:
             self._is_restricted = not any(selector.allows_all for selector in self.selectors)
         return self._is_restricted

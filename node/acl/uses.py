@@ -16,8 +16,8 @@ from enum import IntFlag
 from typing import NamedTuple
 
 from node.base.integers import parse_integer
+from node.registry.command import Command
 from node.registry.keyspec import KeyFlag
-from node.registry.registry import Command
 from node.registry.spec import Flag
 from node.registry.variable_flags import flags_of_request
 

@@ -19,7 +19,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from node.base.integers import parse_integer
-from node.base.tokens import quote, split_words
+from node.base.quoting import quote
+from node.base.tokens import split_words
 
 LINE_BYTES_MAX = 1024
 _QUOTED = frozenset(b"\\\"'\n\r\t\a\b \x0b\x0c")

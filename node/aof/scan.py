@@ -18,8 +18,6 @@ from typing import NamedTuple
 
 import hiredis
 
-from node.resp.request import Request, wire_length
-
 BULK_BYTES_MAX = 4 << 30
 """Larger than any argument that redis-server's proto-max-bulk-len allows."""
 ZEROS_BYTES_MAX = 64 << 20
@@ -29,6 +27,22 @@ _STAR, _DOLLAR, _HASH = b"*$#"
 # The type stub declares only one argument.
 _encode: Callable[[tuple[bytes, ...]], bytes] = hiredis.pack_command  # type: ignore[assignment]
 _announces_much = re.compile(rb"\*\d{7}").search
+
+
+Request = list[bytes]
+
+
+def wire_length(requests: list[Request]) -> int:
+    """The size of these requests in canonical form; 0 if any is not a list of strings."""
+    length = 0
+    for request in requests:
+        if type(request) is not list or not request or set(map(type, request)) != {bytes}:
+            return 0
+        length += 3 + len(str(len(request)))
+        for argument in request:
+            size = len(argument)
+            length += size + 6 if size < 10 else size + 5 + len(str(size))
+    return length
 
 
 class AofFormatError(Exception):

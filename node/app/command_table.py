@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from node.acl.files import AclFileError
 from node.acl.service import Acl
 from node.app.process import CannotStartError
-from node.dispatch.blocking import Blocking
-from node.dispatch.searches import Searches, Searching
 from node.commands import load_all, load_for_sentinels
-from node.compiled.waiting import Waiting
 from node.config.file import ConfigFileError, Line
-from node.engine.command import Whole
+from node.dispatch.searches import Searches, Searching
+from node.engine.command import EngineHandler
 from node.key_migration.loads import COMMANDS as RESTORES
 from node.key_migration.loads import Loads
 from node.key_migration.restoring import Restoring
@@ -23,7 +21,7 @@ from node.modules.service import Modules
 from node.observe.access import Accesses
 from node.registry.registry import Table, freeze
 from node.registry.renames import RenameError, rename
-from node.registry.spec import DECLARED, FOR_SENTINELS, CommandSpec, Flag
+from node.registry.spec import DECLARED, FOR_SENTINELS, CommandSpec
 
 _ALSO_FOR_SENTINELS = frozenset(
     (b"ACL", b"AUTH", b"CLIENT", b"COMMAND", b"HELLO", b"PING", b"PSUBSCRIBE", b"PUNSUBSCRIBE", b"SHUTDOWN")
@@ -37,32 +35,26 @@ def command_table(
     acl: Acl,
     modules: Modules,
     *,
-    by_slot: bool,
-    obeys: Callable[[], bool],
     as_sentinel: bool,
 ) -> Table:
     """All commands, or a sentinel's, bound to `services`. `lines` holds the configuration's `user`,
-    `rename-command` and `loadmodule` lines, and module settings. `obeys` returns whether the running command
-    comes from the primary or from a file.
+    `rename-command` and `loadmodule` lines, and module settings.
 
     Raises ConfigFileError, and CannotStartError for an invalid user.
     """
     load_all()
     by_type: Mapping[type, Any] = {type(part): part for part in services}
-    table = freeze(_of_sentinels() if as_sentinel else DECLARED, by_type, by_slot=by_slot)
+    table = freeze(_of_sentinels() if as_sentinel else DECLARED, by_type)
     for command in table.commands.values():
-        if type(command.spec.handler) is not Whole:
+        if type(command.spec.handler) is not EngineHandler:
             continue
-        if command.flags & Flag.BLOCKING:
-            command.run = Waiting(by_type[Blocking], command)
-        elif command.name in RESTORES:
-            command.run = Restoring(by_type[Loads], by_type[Accesses], by_type[Blocking], command)
+        if command.name in RESTORES:
+            command.run = Restoring(by_type[Loads], by_type[Accesses], command)
         elif command.spec.waits:
             command.run = Searching(by_type[Searches], command)
     acl.bind(table)
     if renames := lines.get("rename-command", ()):
         _rename(table, renames)
-        table.obeys = obeys
     modules.bind(table, by_type)
     _load_modules(modules, lines)
     try:

@@ -5,15 +5,14 @@ from __future__ import annotations
 import os
 import sys
 
-from node.base.version import SHOAL_VERSION
 from node.base import crash
-from node.dispatch import crash_commands
+from node.base.version import SHOAL_VERSION
 from node.config.config import Config
 from node.config.table import CRASH_LOG_ENABLED, HIDE_USER_DATA_FROM_LOG
+from node.dispatch import crash_commands
+from node.dispatch.dispatcher import Dispatcher
 from node.observe.log import Log
 from node.observe.redaction import WITH_SECRETS
-from node.registry.registry import Command
-from node.dispatch.dispatcher import Dispatcher
 
 
 def report_crashes(config: Config, log: Log) -> None:
@@ -25,6 +24,6 @@ def report_crashes(config: Config, log: Log) -> None:
 
 def report_commands(config: Config, dispatcher: Dispatcher) -> None:
     """Adds the running commands to the report; their arguments too, unless hide-user-data-from-log is on."""
-    crash_commands.watch(dispatcher.planes, dispatcher.running, Command, WITH_SECRETS)
+    crash_commands.watch(dispatcher, WITH_SECRETS)
     crash_commands.hide_arguments(config[HIDE_USER_DATA_FROM_LOG])
     config.on_change(HIDE_USER_DATA_FROM_LOG, crash_commands.hide_arguments)

@@ -17,37 +17,40 @@ from node.acl.service import Acl
 from node.app.command_table import command_table
 from node.app.wire_aof import end_at_once, make_aof
 from node.app.wire_cluster import DataHost, cluster_deps, count_keys
-from node.app.wire_dispatch import dispatch_deps
+from node.app.wire_dispatch import make_dispatcher, make_io_threads
 from node.app.wire_eviction import make_eviction
 from node.app.wire_replication import make_replication
 from node.base.clock import Clock
 from node.base.faults import Faults
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.base.timers import Timer, Timers
-from node.dispatch.blocking import Blocking
+from node.client.client import Client
 from node.client.long_replies import LongReplies
-from node.dispatch.notifications import Notifications
-from node.dispatch.pubsub import PubSub
-from node.client.pushes import Pushes
 from node.client.registry import Clients
-from node.dispatch.searches import Searches
-from node.dispatch.tracking import Tracking
-from node.dispatch.transactions import Transactions
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
-from node.compiled.sockets import Sockets
 from node.config import table as directives
 from node.config.config import Config
 from node.config.file import Line
-from node.key_migration.flight import KeysInFlight, WritesHeld
+from node.dispatch.blocking import Blocking
+from node.dispatch.effects import Effects
+from node.dispatch.notifications import Notifications
+from node.dispatch.propagation import PropagationLog
+from node.dispatch.pubsub import PubSub
+from node.dispatch.searches import Searches
+from node.dispatch.tracking import Tracking
+from node.dispatch.watches import Watches
+from node.key_migration.flight import KeysInFlight
 from node.key_migration.loads import Loads
 from node.key_migration.service import Moving
 from node.key_migration.targets import Targets
-from node.keyspace.changes import Changes, EncodedSink, Sink
+from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
+from node.net.accepting import Admission
+from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.clients_survey import ClientsSurvey
 from node.observe.closer_look import CloserLook
@@ -72,15 +75,9 @@ from node.persistence.snapshot import Snapshots
 from node.scripting.service import Scripting
 from node.server.containment import Containment
 from node.server.cron import Cron
-from node.server.data_plane import make_io_threads, make_plane
-from node.dispatch.dispatcher import Dispatcher
-from node.server.importing import Importing
-from node.dispatch.propagation import After
-from node.net.reactor import Reactor
+from node.server.importing import follow_import_mode
 from node.server.server import Server
 from node.server.shutdown import Lifecycle, ShutdownError
-from node.client.call import Call
-from node.client.session import Session
 from node.slot_migration.cleanup import SlotCleanup
 from node.tls.contexts import Tls
 
@@ -105,15 +102,19 @@ class Parts:
         self.die = end_at_once(self.log)
         self.migrations: Migrations | None = None
         self._make_foundation()
-        self._make_sessions()
+        self._make_clients()
         self._make_observers()
         self._make_storage()
         self._make_cluster_side()
         self._make_serving(lines)
 
-    def new_call(self) -> Call:
-        """The context for a new session's commands."""
-        return Call(self.databases, self.changes, self.served, self.clock.now_ms)
+    def new_client(self, number: int) -> Client:
+        """A client without a connection."""
+        return Client(number, self.databases, self.changes, self.served)
+
+    def apply_changes(self) -> None:
+        """For changes that were made outside a command."""
+        self.dispatcher.apply_changes()
 
     def is_importing(self) -> bool:
         """Whether a slot import has staged keys, which are in the stream but not in a snapshot."""
@@ -140,23 +141,6 @@ class Parts:
         except SaveError as failed:
             raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
 
-    def _publish_elsewhere(self, db_index: int, channel: bytes, message: bytes, sharded: bool) -> None:
-        """Forwards a message that was published here to other nodes."""
-        if self.cluster is not None:
-            self.cluster.publish(channel, message, sharded)
-        elif self.after.sinks:
-            command = b"SPUBLISH" if sharded else b"PUBLISH"
-            self.after.propagate_to_replicas(db_index, [command, channel, message])
-
-    def _let_monitor(self, anybody: bool) -> None:
-        """While any client runs MONITOR, every command takes the full path and is reported."""
-        self.dispatcher.monitor = self.monitors.feed if anybody else None
-        self.guards.set(Guard.MONITORED, anybody)
-
-    def _runs_script(self, session: Session) -> bool:
-        run = self.scripting.runs.current
-        return run is not None and run.session is session
-
     def _after_ms(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
         return self.timers.at(self.clock.update_steady() + delay_ms, callback)
 
@@ -171,7 +155,7 @@ class Parts:
         self.clock = Clock()
         self.stats = Stats()
         self.errors = InternalErrors(self.log, self.stats, self.die)
-        self.guards = Guards()
+        self.server_state = ServerState()
         self.changes = Changes()
         self.policy = Policy()
         self.databases = [
@@ -181,49 +165,33 @@ class Parts:
         for database in self.databases:
             database.databases, database.is_clustered = self.databases, has_no_other
         self.disposal = Disposal()
-        self.reactor = Reactor(self.clock)
-        self.timers = Timers(self.clock, self.reactor.settle)
+        self.loop = EventLoop(self.clock)
+        self.timers = Timers(self.clock, self.loop.settle)
         self.faults = Faults(self._after_ms)
         self.identity = Identity(config, self.is_replica, as_sentinel=self.as_sentinel)
         self.tls = Tls(config, self.log)
 
-    def _make_sessions(self) -> None:
+    def _make_clients(self) -> None:
         """Clients, and the blocking and notification services."""
         config = self.config
-        self.clients = Clients(self.clock, self.guards, self.timers, self.errors.report)
-        self.clients.on_error.append(self.stats.count_error)
+        self.clients = Clients(
+            self.clock, self.server_state, self.timers, self.errors.report, self.stats.add_error
+        )
         self.acl = Acl(config, self.log, self.clock, self.clients)
-        self.after = After(self.changes, lambda: self.blocking.serve())
-        self.encoded_sinks: dict[Sink, EncodedSink] = {}  # sinks that also accept a client's raw bytes
-        self.pushes = Pushes()
-        self.blocking = Blocking(
-            self.clock,
-            self.clients,
-            self.timers,
-            self.pushes,
+        self.propagation = PropagationLog(self.changes.sinks)
+        self.blocking = Blocking(self.clients)
+        self.watches = Watches(self.clock, self.databases)
+        self.pubsub = PubSub(self.clients, self.timers)
+        self.tracking = Tracking(config, self.clock, self.clients, self.timers)
+        self.effects = Effects(
+            self.databases,
             self.changes,
-            self.after.watchers,
-            self.after.apply_waited,
-            self.acl.refusal_after_wait,
-            lambda session, argv, reply: self.closer_look.look_after_wait(session, argv, reply),
-        )
-        self.after.waited, self.after.claimed = self.blocking.waited, self.blocking.claimed
-        self.transactions = Transactions(
-            self.clock, self.databases, self.after.watchers, self.acl.refusal_in_exec, lambda: self.dispatcher
-        )
-        self.after.watched = self.transactions.watched
-        self.pubsub = PubSub(self.clock, self.clients, self.timers, self.pushes, self._publish_elsewhere)
-        self.notifications = Notifications(
-            config, self.databases, self.changes, self.after.watchers, self.pubsub
-        )
-        self.tracking = Tracking(
-            config,
-            self.clock,
-            self.clients,
-            self.timers,
-            self.pushes,
-            self.after.watchers,
-            self.reactor.before_flush,
+            self.server_state,
+            self.propagation,
+            self.watches,
+            self.blocking,
+            self.tracking.invalidation,
+            Notifications(config, self.changes, self.pubsub),
         )
         self.long_replies = LongReplies(self.clock, self.clients, self.timers)
         self.key_sizes = KeySizes(self.databases, self.clock, self.clients, self.timers)
@@ -233,14 +201,14 @@ class Parts:
         self.slot_counters = SlotCounters()
         self.timing = Timing(config)
         self.command_log = CommandLog(config)
-        self.closer_look = CloserLook(config, self.timing, self.command_log.hear_large, self._runs_script)
+        self.closer_look = CloserLook(config, self.command_log.hear_large)
         self.hot_keys = HotKeys(self.clock, self.timers, self.closer_look)
         self.latency = Latency(config)
-        self.monitors = Monitors(self.pushes.send, self._let_monitor, self._runs_script)
+        self.monitors = Monitors()
         self.info = Info()
-        self.scripting = Scripting(config, self.log, self.guards, self.stats)
+        self.scripting = Scripting(config, self.log, self.server_state)
         self.memory = MemoryWatch(self.scripting.memory_bytes, lambda: self.changes.total)
-        self.clients_survey = ClientsSurvey(self.clients.sessions, self.clock)
+        self.clients_survey = ClientsSurvey(self.clients.by_id, self.clock)
         self.memory_report = MemoryReport(
             self.memory,
             self.databases,
@@ -253,8 +221,8 @@ class Parts:
             self.stats,
             self.databases,
             self.policy,
-            self.after.apply_expired,
-            self.reactor.settle,
+            self.apply_changes,
+            self.loop.settle,
             self.disposal,
         )
 
@@ -262,23 +230,24 @@ class Parts:
         """Persistence and replication, both of which also carry the function libraries."""
         config = self.config
         self.forks = Forks(self.log)
-        self.loading = Loading(self.guards)
+        self.loading = Loading(self.server_state)
         self.accesses = Accesses(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(
             self.databases, self.log, self.forks, self.scripting.texts, self.accesses.usage
         )
         self.replication = make_replication(self)
-        self.reactor.before_flush.append(self.replication.primary.flush)
+        self.loop.writers.append(self.replication.primary.flush)
         self.aof = make_aof(self)
+        self.replication.primary.confirmation.write_out = self.aof.writer.write_out
         self.saving = Saving(
             config,
             self.log,
             self.clock,
-            self.guards,
+            self.server_state,
             self.changes,
             self.forks,
             self.snapshots,
-            self.reactor.settle,
+            self.loop.settle,
             lambda: None if self.is_importing() else self.replication.position(),
             lambda: not self.replication.is_primary,
             self.die,
@@ -298,18 +267,18 @@ class Parts:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
         host = DataHost(self.clock, self.databases, self.replication, self.aof)
         self.on_routes_changed: list[Callable[[], None]] = []
-        self.slot_cleanup = SlotCleanup(self.databases, self.after.propagate)
+        self.slot_cleanup = SlotCleanup(self.databases, self.propagation.propagate)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         if self.cluster is not None:
             # Imported here because a standalone node has no slots to move.
             from node.app.wire_slot_migration import make_migrations
 
             self.migrations = make_migrations(self, self.cluster)
-        self.loads = Loads(self.config, self.clients, self.reactor.settle)
-        self.searches = Searches(self.config, self.clients, self.blocking, self.reactor.settle)
+        self.loads = Loads(self.config, self.clients, self.loop.settle)
+        self.searches = Searches(self.config, self.clients, self.loop.settle)
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
-            self.config, self.cluster, self.migrations, host, lambda: Guard.LOADING in self.guards
+            self.config, self.cluster, self.migrations, host, lambda: StateFlag.LOADING in self.server_state
         )
         for database in self.databases:
             database.readable = self.cluster.router.served_readonly if self.cluster else None
@@ -318,8 +287,9 @@ class Parts:
     def _make_cluster(self, host: DataHost) -> Cluster:
         rng = random.Random(secrets.randbits(64))
         cluster = Cluster(self.config, self.log, host, cluster_deps(self), count_keys, rng, self.tls.for_bus)
-        self.reactor.now_and_then.append(cluster.wake)
-        self.reactor.before_flush.append(cluster.end_of_turn)
+        self.loop.now_and_then.append(cluster.wake)
+        self.loop.before_sleep.append(cluster.end_of_turn)
+        self.pubsub.forward = cluster.publish
         return cluster
 
     def routes_changed(self) -> None:
@@ -327,17 +297,16 @@ class Parts:
             follow()
 
     def _make_moving(self) -> Moving:
-        slots = self.cluster.router if self.cluster is not None else WritesHeld(self.guards)
         return Moving(
             self.clock,
             self.clients,
             self.changes,
-            KeysInFlight(self.clients, self.after.watchers, slots),
+            KeysInFlight(self.clients, self.effects.slot_watchers, self.server_state),
             Targets(
                 lambda: self.config[directives.BIND_SOURCE_ADDR], self.faults.may_reach, self.tls.to_node
             ),
-            self.after.apply_expired,
-            self.reactor.settle,
+            self.apply_changes,
+            self.loop.settle,
             is_replica=lambda: not self.replication.is_primary,
             in_cluster=self.cluster is not None,
         )
@@ -361,80 +330,31 @@ class Parts:
             self.clients,
             self.acl.categories,
             lambda: self.dispatcher,
-            (self.acl.bind, self.accesses.wrap_all),
+            (self.acl.bind,),
         )
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
         services = self._services()
         if self.sentinels is not None:
             services.append(self.sentinels)
-        self.table = command_table(
-            services, lines, self.acl, self.modules,
-            by_slot=self.cluster is not None, obeys=lambda: self.policy.obeys, as_sentinel=self.as_sentinel,
-        )  # fmt: skip
-        self.accesses.bind(self.table, self.databases, self.after.watchers)
+        self.table = command_table(services, lines, self.acl, self.modules, as_sentinel=self.as_sentinel)
         self.eviction = make_eviction(self)
-        writer, stream = self.aof.writer, self.replication.stream
-        self.encoded_sinks |= {writer.feed: writer.feed_encoded, stream.feed: stream.feed_encoded}
-        self.reactor.io_threads = make_io_threads(config, self.reactor.fileno())
-        self.plane = make_plane(
-            self.clock,
-            self.stats,
-            self.changes,
-            self.after,
-            self.timing,
-            self.closer_look,
-            self.pushes,
-            self.encoded_sinks,
-            self.reactor.with_output,
-            lambda: self.dispatcher,
-            self.transactions,
-            self.reactor.io_threads,
-            self.accesses,
-            None if self.as_sentinel else self.pubsub,
-            self.tracking,
-            self.info,
-            self.blocking,
+        self.dispatcher = make_dispatcher(self)
+        self.loop.connect_to(self.dispatcher, make_io_threads(self))
+        self.containment = Containment(
+            self.errors, self.clients, self.propagation, self.dispatcher, self.loop
         )
-        self.reactor.sockets = Sockets(self.plane)
-        self.containment = self.after.containment = self.reactor.containment = Containment(
-            self.errors, self.clients, self.pushes, self.after, self.reactor, self.plane
-        )
-        self.dispatcher = Dispatcher(
-            self.table,
-            self.clock,
-            self.changes,
-            self.after,
-            self.guards,
-            self.stats,
-            self.clients.block,
-            self.pushes,
-            self.timing,
-            self.closer_look,
-            self.plane,
-            dispatch_deps(self),
-        )
-        self.importing = Importing(
-            config,
-            self.guards,
-            self.policy,
-            self.dispatcher,
-            lambda: self.replication.keys_expire,
-            self.replication.choose_expiry,
-        )
+        follow_import_mode(config, self.server_state, self.policy, self.replication.choose_expiry)
+        self.admission = Admission(self.loop, self.databases, self.changes, self.served)
         self.server = Server(
             config,
             self.log,
             self.clock,
             self.stats,
-            self.reactor,
-            self.plane,
+            self.loop,
             self.clients,
-            self.dispatcher,
-            self.closer_look,
-            self.new_call,
+            self.admission,
             self.acl,
             self.tls,
-            self.replication.primary.confirmation.hold,
             self._after_ms,
         )
 
@@ -458,7 +378,7 @@ class Parts:
             self.loading,
             self.forks,
             self.blocking,
-            self.transactions,
+            self.watches,
             self.scripting,
             self.pubsub,
             self.tracking,

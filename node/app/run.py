@@ -17,13 +17,13 @@ from node.app.wire_aof import load_aof
 from node.base.collector import short_pauses
 from node.cluster.settings import bus_port
 from node.config import table as directives
+from node.net.listen import tcp_listeners
 from node.observe.memory import human, keep_for_large_values
 from node.observe.metrics_http import serve_metrics
 from node.persistence.aof.errors import AofError
 from node.persistence.files import InUseError
 from node.persistence.rdb import LoadError
 from node.replication.data_loss import has_lost_data
-from node.net.listen import tcp_listeners
 from node.server.shutdown import ShutdownError
 from node.tls.contexts import TlsError
 
@@ -126,7 +126,7 @@ class Life:
         parts = self._parts
         parts.loading.expect()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(parts.reactor.run)
+            nursery.start_soon(parts.loop.run)
             nursery.start_soon(parts.timers.run)
             nursery.start_soon(parts.aof.run)
             nursery.start_soon(parts.saving.run)
@@ -136,7 +136,7 @@ class Life:
             await parts.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
-            parts.reactor.settle()
+            parts.loop.settle()
             parts.server.stop_listening()
             nursery.cancel_scope.cancel()
         if self._failed is not None:
@@ -153,7 +153,7 @@ class Life:
             return
         if (primary := parts.config[directives.REPLICAOF]) is not None:
             parts.replication.follow(*primary)  # before the first client is served
-        parts.replication.primary.update_guard()  # and before any write that needs replicas
+        parts.replication.primary.update_state()  # and before any write that needs replicas
         parts.loading.ready()
         nursery.start_soon(parts.cron.run)
         nursery.start_soon(parts.moving.run)

@@ -39,7 +39,7 @@ class SentinelLife:
             parts.server.listen()
             parts.memory.started()
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(parts.reactor.run)
+                nursery.start_soon(parts.loop.run)
                 nursery.start_soon(parts.timers.run)
                 nursery.start_soon(parts.cron.run)
                 nursery.start_soon(self._sentinels.run)
@@ -48,7 +48,7 @@ class SentinelLife:
                 self._manager.say_stopping()
                 self._sentinels.stop()
                 pid_file.remove()
-                parts.reactor.settle()
+                parts.loop.settle()
                 parts.server.stop_listening()
                 nursery.cancel_scope.cancel()
         log.warning("Sentinel is now ready to exit, bye bye...")

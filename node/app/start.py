@@ -16,9 +16,9 @@ from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.cluster.nodes_file import NodesFileError
 from node.config.file import ConfigFileError, Startup, load, parse_arguments
 from node.config.table import DAEMONIZE
+from node.net.listen import ListenError
 from node.observe.internal_errors import log_internal_error
 from node.observe.log import open_log
-from node.net.listen import ListenError
 
 USAGE = """\
 Usage: shoal-node [/path/to/node.conf] [options] [-]

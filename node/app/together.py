@@ -9,7 +9,7 @@ If no configuration file is given, the arguments come from standard input: each 
 more zero byte ends the list. So the parent need not know them until the imports are done. A blank argument
 after `together` reserves space for each node's command line in `ps`.
 
-For each file a node is forked, in its own session, with its output appended to node.log next to the file. The
+For each file a node is forked, in its own client, with its output appended to node.log next to the file. The
 process ids are printed, one per line, and each node waits for one byte from standard input before it starts.
 So the parent can record the ids first; if it exits before that, so do the nodes.
 """

@@ -15,7 +15,6 @@ from node.persistence.aof.replay import Replay, load_directory, load_directory_n
 from node.persistence.aof.service import Aof, AofDeps
 from node.persistence.aof.writer import AofWriter, WriterDeps
 from node.rdb.primitives import FieldExpiry
-from node.client.session import Gone, Session
 
 if TYPE_CHECKING:
     from node.app.parts import Parts
@@ -33,11 +32,11 @@ def end_at_once(log: Log) -> Callable[[str], None]:
 
 def make_aof(node: Parts) -> Aof:
     """Creates the AOF service and its writer, and connects them to replication."""
-    config, log, after, reactor, replication = (
+    config, log, propagation, loop, replication = (
         node.config,
         node.log,
-        node.after,
-        node.reactor,
+        node.propagation,
+        node.loop,
         node.replication,
     )
 
@@ -49,20 +48,20 @@ def make_aof(node: Parts) -> Aof:
         return data_set_commands(node.databases, node.snapshots.functions(), stamp_s, wrote, field_expiry)
 
     writer_deps = WriterDeps(
-        sinks=after.sinks,
-        files=after.files,
-        before_flush=reactor.before_flush,
-        offset=replication.offset,
+        sinks=propagation.sinks,
+        files=propagation.files,
+        writers=loop.writers,
+        offset=replication.stream.get_offset,
         is_replica=lambda: not replication.is_primary,
-        settle=reactor.settle,
+        settle=loop.settle,
         die=end_at_once(log),
         before_sync=node.faults.before_sync,
     )
-    writer = AofWriter(config, log, node.clock, node.guards, node.forks, writer_deps)
+    writer = AofWriter(config, log, node.clock, node.server_state, node.forks, writer_deps)
     deps = AofDeps(
         pieces=pieces,
-        in_unit=lambda: after.in_unit or node.is_importing(),
-        settle=reactor.settle,
+        in_unit=lambda: propagation.depth > 0 or node.is_importing(),
+        settle=loop.settle,
         reload=lambda: reload_aof(node),
     )
     aof = Aof(config, log, node.forks, writer, deps)
@@ -75,13 +74,11 @@ def make_aof(node: Parts) -> Aof:
 
 def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
     """Creates a Replay that loads the files of an AOF into the node."""
-    session = Session(0, node.new_call(), Gone(), b"", b"")
-    session.from_primary = True
-    session.update_guard()
+    client = node.new_client(0)
+    client.from_primary = client.is_loader = True
     return Replay(
-        session,
+        client,
         node.dispatcher,
-        node.clock,
         node.changes,
         node.policy,
         node.log,
@@ -112,11 +109,8 @@ def reload_aof(node: Parts) -> None:
     Raises AofError if the files do not hold all the data yet. If they cannot be loaded, the process exits:
     the data in memory is then incomplete, and must not be saved.
     """
-    aof, after, log = node.aof, node.after, node.log
+    aof, log = node.aof, node.log
     aof.write_all()
-    sinks, watchers = after.sinks[:], after.watchers[:]
-    after.sinks.clear()
-    after.watchers.clear()
     try:
         for database in node.databases:
             database.clear()
@@ -125,10 +119,8 @@ def reload_aof(node: Parts) -> None:
         load_directory_now(aof.directory, new_replay(node, at_once=True), cut_torn_tail=cut)
     except AofError as wrong:
         end_at_once(log)(str(wrong))
-    finally:
-        after.sinks[:], after.watchers[:] = sinks, watchers
     node.replication.choose_expiry()
-    node.transactions.all_replaced()
+    node.watches.all_replaced()
     log.warning("Append Only File loaded by DEBUG LOADAOF")
 
 

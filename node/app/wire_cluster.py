@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from node.base.clock import Clock
-from node.dispatch.blocking import Blocking
+from node.client.client import Client
+from node.client.transaction import CombinedCommand
 from node.cluster.routing import Router
 from node.cluster.service import ClusterDeps
+from node.dispatch.blocking import Blocking
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import Flag
 from node.replication.service import Replication
-from node.client.queue import Whole
-from node.client.session import Session
 
 if TYPE_CHECKING:
     from node.app.parts import Parts
@@ -91,7 +91,7 @@ def cluster_deps(parts: Parts) -> ClusterDeps:
     def drop_slots(slots: SlotSet) -> None:
         dropped = parts.slot_cleanup.take(slots)
         if dropped:
-            parts.transactions.recheck()
+            parts.watches.recheck()
             parts.log.notice(f"Deleting {dropped} keys of slots that other nodes own now ({slots})")
 
     def compare_old_keys(slots: SlotSet) -> None:
@@ -101,7 +101,7 @@ def cluster_deps(parts: Parts) -> ClusterDeps:
     def flush_all() -> None:
         for database in parts.databases:
             database.clear()
-        parts.transactions.recheck()
+        parts.watches.recheck()
 
     def pause_writes(duration_ms: int) -> None:
         until_ms = clock.update_steady() + duration_ms
@@ -131,20 +131,20 @@ def cluster_deps(parts: Parts) -> ClusterDeps:
 def end_lost_waits(blocking: Blocking, router: Router) -> None:
     """Redirects clients that are blocked on keys whose slots have moved away."""
 
-    def verdict(session: Session, keys: list[bytes]) -> bytes | None:
-        command = session.last_command
+    def verdict(client: Client, keys: list[bytes]) -> bytes | None:
+        command = client.last_command
         reads = command is not None and bool(command.flags & Flag.READONLY)
-        return router.route_waiting(session, key_slot(keys[0]), reads)
+        return router.route_waiting(client, key_slot(keys[0]), reads)
 
     blocking.recheck(verdict)
 
 
-def count_keys(session: Session, command: Command, keys: list[bytes]) -> int:
+def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:
     """How many of a request's keys exist, for routing in a migrating or importing slot."""
-    call = session.call
-    databases = [session.database] * len(keys)
-    if isinstance(command, Whole):  # a transaction may SELECT other databases
-        databases = command.databases[1:]
+    call = client
+    databases = [client.database] * len(keys)
+    if isinstance(command, CombinedCommand):  # a transaction may SELECT other databases
+        databases = command.databases
     return sum(
         database.peek(key, key_slot(key), call.now_ms) is not None
         for database, key in zip(databases, keys, strict=True)

@@ -1,4 +1,4 @@
-"""Wires up command dispatch: the gates that commands pass, and the services that react to commands."""
+"""Wires up command dispatch: what its checks ask, and the services that react to commands."""
 
 from __future__ import annotations
 
@@ -7,9 +7,12 @@ from typing import TYPE_CHECKING
 
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
+from node.dispatch.checks import Checks
+from node.dispatch.deps import CheckDeps
+from node.dispatch.dispatcher import Dispatcher
+from node.dispatch.observers import Observers
 from node.engine.disposal import DELETED, EVICTED, EXPIRED, REPLACED, free_later
-from node.dispatch import gates
-from node.dispatch.dispatcher import DispatchDeps, Gate
+from node.net.io_threads import IoThreads
 
 if TYPE_CHECKING:
     from node.app.parts import Parts
@@ -22,52 +25,51 @@ _LAZY = {
 }
 
 
-def dispatch_deps(parts: Parts) -> DispatchDeps:
-    return DispatchDeps(
-        gates=_gates(parts),
-        discard=parts.transactions.discard,
-        on_queue=lambda session: parts.server.check_queue(session),
-        on_read=parts.tracking.read,
-        end_caching=parts.tracking.end_of_command,
-        script_as_seen=parts.scripting.as_seen,
-        on_http=lambda session: parts.server.abort_http(session),
+def make_dispatcher(parts: Parts) -> Dispatcher:
+    deps = CheckDeps(
+        acl=parts.acl,
+        clients=parts.clients,
+        script_flags=parts.scripting.flags_of,
+        busy_text=parts.scripting.runs.busy_text,
+        route=parts.cluster.router.route if parts.cluster else None,
+        holds=[*([parts.migrations.gate] if parts.migrations else []), parts.moving.flight.hindrance],
+        primary=lambda: parts.replication.follower.primary,
+        is_full=parts.eviction.is_full,
+        aof_error=lambda: parts.aof.writer.error,
     )
+    checks = Checks(parts.server_state, deps)
+    observers = Observers(
+        parts.stats, parts.timing, parts.closer_look, parts.slot_counters, parts.monitors.clients
+    )
+    return Dispatcher(parts.table, parts.stats, parts.clients, parts.timers, checks, parts.effects, observers)
+
+
+def make_io_threads(parts: Parts) -> IoThreads | None:
+    """`io-threads` counts the main thread too."""
+    config = parts.config
+    if config[directives.IO_THREADS] == 1:
+        return None
+    threads = IoThreads(config[directives.IO_THREADS] - 1, parts.loop.fileno())
+    threads.expect(config[directives.EVENTS_PER_IO_THREAD])
+    config.on_change(directives.EVENTS_PER_IO_THREAD, threads.expect)
+    return threads
 
 
 def wire_serving(parts: Parts) -> None:
-    transactions = parts.transactions
-    parts.clients.on_removed.append(transactions.unwatch)
-    parts.replication.on_data_replaced += [transactions.all_replaced, parts.tracking.invalidation.all_changed]
+    watches = parts.watches
+    parts.loop.server = parts.server
+    parts.loop.hold_replies = parts.replication.primary.confirmation.hold
+    parts.dispatcher.containment = parts.containment
+    parts.propagation.on_failure = parts.containment.propagation_failed
+    parts.effects.on_failure = parts.containment.observer_failed
+    parts.clients.on_removed.append(watches.unwatch)
+    parts.replication.on_data_replaced += [watches.all_replaced, parts.tracking.invalidation.all_changed]
     parts.clients.on_pause.append(parts.replication.choose_expiry)
-    parts.reactor.before_flush.append(parts.cron.stir)
-    parts.reactor.now_and_then.append(parts.cron.keep_up)
+    parts.loop.before_sleep.append(parts.cron.stir)
+    parts.loop.now_and_then.append(parts.cron.keep_up)
     parts.replication.on_role_change.append(parts.cron.stir)
     parts.cron.every_second.append(parts.server.tend)
     _follow_settings(parts)
-
-
-def _gates(parts: Parts) -> list[Gate]:
-    return [
-        gates.authentication(parts.acl),
-        gates.in_transaction,
-        gates.permission(parts.acl),
-        gates.routing(parts.cluster.router.route if parts.cluster else None),
-        *([] if parts.cluster else [_redirecting(parts)]),
-        parts.eviction.gate,
-        gates.writable_file(parts.guards, lambda: parts.aof.writer.error),
-        gates.subscriber_mode,
-        gates.monitoring,
-        gates.conditions(parts.guards),
-        gates.busy(parts.guards, parts.scripting.runs.busy_text),
-        gates.pausing(parts.clients, parts.guards),
-        *([parts.migrations.gate] if parts.migrations else []),
-        gates.in_flight(parts.moving.flight),
-        parts.replication.primary.confirmation.gate,
-    ]
-
-
-def _redirecting(parts: Parts) -> Gate:
-    return gates.redirecting(parts.clients, parts.guards, lambda: parts.replication.follower.primary)
 
 
 def _follow_settings(parts: Parts) -> None:

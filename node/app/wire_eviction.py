@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.memory.client_eviction import ClientEviction
 from node.memory.eviction import Eviction
@@ -18,14 +18,14 @@ def make_eviction(parts: Parts) -> Eviction:
         parts.config,
         parts.log,
         parts.stats,
-        parts.guards,
+        parts.server_state,
         parts.databases,
         parts.changes,
         parts.disposal,
         parts.memory,
         parts.accesses,
-        parts.reactor.before_turn,
-        parts.after.apply_expired,
+        parts.loop.before_turn,
+        parts.apply_changes,
         lambda ms, work: parts.timers.at(parts.clock.update_steady() + ms, work),
         parts.is_replica,
         lambda: _may_evict(parts),
@@ -42,7 +42,11 @@ def _may_evict(parts: Parts) -> bool:
     """False while the data must not change, and on a replica with replica-ignore-maxmemory."""
     if parts.is_replica() and parts.config[directives.REPLICA_IGNORE_MAXMEMORY]:
         return False
-    if Guard.LOADING in parts.guards or Guard.PAUSED in parts.guards or parts.after.in_unit:
+    if (
+        StateFlag.LOADING in parts.server_state
+        or StateFlag.PAUSED in parts.server_state
+        or parts.propagation.depth > 0
+    ):
         return False
     return parts.migrations is None or not parts.migrations.is_holding
 
@@ -61,5 +65,5 @@ def _fail_imports(parts: Parts) -> None:
 
 def _not_counted_bytes(parts: Parts) -> int:
     """The size of the replica and AOF buffers, which evicting more keys would only grow."""
-    replicas = sum([each.session.transport.output_bytes() for each in parts.replication.replicas])
+    replicas = sum([each.client.output_bytes() for each in parts.replication.replicas])
     return replicas + parts.aof.writer.buffer_bytes

@@ -7,15 +7,14 @@ from typing import TYPE_CHECKING
 
 from node.app.parts import Parts
 from node.app.wire_aof import aof_fields, running_aof_fields
-from node.base.guards import Guard
-from node.client.pause_info import PauseInfo
 from node.cluster.views import backup_info, copies_info, links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
 from node.observe.clients_survey import ClientsSurvey
-from node.observe.info import Fields, Info, Of
+from node.observe.info import Fields, Info, Of, Size
 from node.observe.metrics import NodeMetrics
 from node.observe.never import add_never
+from node.observe.pause_info import PauseInfo
 from node.observe.sections import Observed, add_sections
 from node.observe.stats import Stats
 from node.replication.info import add_replication
@@ -73,10 +72,19 @@ def _tell_in_info(parts: Parts) -> None:
     add_sections(info, observed)
     info.add("server", {"clients_hz": lambda: 1000 // parts.cron.round_ms})
     info.add("clients", PauseInfo(parts.clients, parts.clock).fields())
-    info.add("clients", parts.transactions.info())
+    info.add(
+        "clients",
+        {"watching_clients": parts.watches.count_watching, "total_watched_keys": Size(parts.watches.watched)},
+    )
     info.add("clients", parts.tracking.info_clients())
     info.add("clients", parts.pubsub.info_clients())
-    info.add("clients", parts.blocking.info())
+    info.add(
+        "clients",
+        {
+            "total_blocking_keys": Size(parts.blocking.waited),
+            "total_blocking_keys_on_nokey": parts.blocking.count_keys_of_groups,
+        },
+    )
     info.add("memory", parts.scripting.info_memory)
     info.add("memory", parts.eviction.info_memory())
     info.add("memory", {"mem_aof_buffer": lambda: parts.aof.writer.buffer_bytes})
@@ -102,7 +110,7 @@ def _tell_in_info(parts: Parts) -> None:
     info.add("keysizes", parts.key_sizes.fields)
     info.add("cluster_info", lambda: _cluster_info(parts).items())
     info.add("scriptingengines", lambda: _engines(parts.scripting.memory_bytes()))
-    _tell_of_threads(info, parts.reactor.io_threads, parts.stats, clients)
+    _tell_of_threads(info, parts.loop.io_threads, parts.stats, clients)
     _tell_of_cluster(info, parts.cluster, parts.migrations)
     add_never(info)
     if (sentinels := parts.sentinels) is not None:
@@ -132,8 +140,8 @@ def _tell_of_threads(info: Info, threads: IoThreads | None, stats: Stats, client
         {
             "io_threaded_reads_processed": Of(threads, "reads"),
             "io_threaded_writes_processed": Of(threads, "writes"),
-            "io_threaded_total_prefetch_batches": Of(stats, "approached_batches"),
-            "io_threaded_total_prefetch_entries": Of(stats, "approached_keys"),
+            "io_threaded_total_prefetch_batches": Of(stats, "prefetched_batches"),
+            "io_threaded_total_prefetch_entries": Of(stats, "prefetched_keys"),
         },
     )
 
@@ -191,13 +199,5 @@ def _count_by_slot(parts: Parts) -> None:
     """Keeps per-slot counters while cluster-slot-stats-enabled is on."""
     if parts.cluster is None:
         return
-    counters, dispatcher = parts.slot_counters, parts.dispatcher
-
-    def apply(wanted: frozenset[str]) -> None:
-        counters.enable(wanted)
-        enabled = counters.totals is not None
-        dispatcher.runner = counters.counted(dispatcher.run) if enabled else dispatcher.run
-        parts.guards.set(Guard.SLOT_STATS, enabled)
-
-    parts.config.on_change(directives.CLUSTER_SLOT_STATS_ENABLED, apply)
-    apply(parts.config[directives.CLUSTER_SLOT_STATS_ENABLED])
+    parts.config.on_change(directives.CLUSTER_SLOT_STATS_ENABLED, parts.slot_counters.enable)
+    parts.slot_counters.enable(parts.config[directives.CLUSTER_SLOT_STATS_ENABLED])

@@ -31,7 +31,7 @@ def _follow_routes(parts: Parts, cluster: Cluster) -> None:
         slots = SlotSet() if primary is None else primary.slots
         parts.slot_counters.forget(slots.__contains__)
     router = cluster.router
-    if parts.blocking.key_count:
+    if parts.blocking.waited:
         parts.timers.at(parts.clock.steady_ms, lambda: end_lost_waits(parts.blocking, router))
     if parts.pubsub.has_shard_channels:
         parts.timers.at(parts.clock.steady_ms, lambda: parts.pubsub.leave_slots(router.keeps_channels))

@@ -32,9 +32,9 @@ def make_sentinels(parts: Parts, lines: Sequence[Line]) -> Sentinels:
         os._exit(CRASHED)
 
     deps = SentinelDeps(
-        poller=parts.reactor,
+        poller=parts.loop,
         publish=lambda channel, message: parts.pubsub.receive(channel, message),
-        settle=parts.reactor.settle,
+        settle=parts.loop.settle,
         secure=secure,
         crash=crash,
     )

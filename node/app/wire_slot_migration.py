@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from node.replication.service import Replication
-from node.client.session import Gone, Session
 from node.slot_migration.feed import Feed
 from node.slot_migration.flushes import Flushes
 from node.slot_migration.jobs import Jobs
@@ -26,7 +25,12 @@ if TYPE_CHECKING:
 
 
 def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
-    after, clock, replication, snapshots = parts.after, parts.clock, parts.replication, parts.snapshots
+    propagation, clock, replication, snapshots = (
+        parts.propagation,
+        parts.clock,
+        parts.replication,
+        parts.snapshots,
+    )
 
     def later(delay_ms: int, callback: Callable[[], None]) -> None:
         parts.timers.at(clock.update_steady() + delay_ms, callback)
@@ -39,14 +43,13 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
 
     def restore_functions(payload: bytes) -> None:
         parts.scripting.restore(payload, b"REPLACE", True)
-        after.propagate(0, [b"FUNCTION", b"RESTORE", payload, b"REPLACE"])
+        propagation.propagate(0, [b"FUNCTION", b"RESTORE", payload, b"REPLACE"])
 
-    databases, settle = parts.databases, parts.reactor.settle
+    databases, settle = parts.databases, parts.loop.settle
     jobs = Jobs(parts.config, parts.log, clock.update)
-    gate = SlotGate(cluster.router, parts.clients.end_block)
-    feed = Feed(after.sinks, lambda: parts.table)
-    parts.encoded_sinks[feed.tell] = feed.tell_encoded
-    flushes = Flushes(after.watchers)
+    gate = SlotGate(parts.server_state, parts.clients.end_block)
+    feed = Feed(propagation.sinks, lambda: parts.table)
+    flushes = Flushes(parts.effects.slot_watchers)
     parts.changes.on_flush.append(flushes.expect)
     peers = Peers(parts.config, cluster, parts.tls.to_primary, lambda: parts.faults.cut)
     source = Source(
@@ -79,7 +82,7 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
         peers,
         TargetDeps(
             stats=parts.stats,
-            propagate=after.propagate,
+            propagate=propagation.propagate,
             watchers=flushes.watchers,
             settle=settle,
             after=later,
@@ -90,13 +93,15 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
             has_granted=lambda: bool(source.granted()),
             is_over_limit=lambda: parts.eviction.is_over_limit(),
             table=lambda: parts.table,
-            new_session=lambda: Session(0, parts.new_call(), Gone(), b"", b""),
+            new_client=lambda: parts.new_client(0),
             restore_functions=restore_functions,
         ),
     )
     orders = Orders(cluster, jobs, target)
-    tracking = Tracking(cluster, jobs, target, after.propagate, later)
-    old_keys = OldKeys(parts.log, cluster, peers, databases, parts.slot_cleanup, after.propagate, settle)
+    tracking = Tracking(cluster, jobs, target, propagation.propagate, later)
+    old_keys = OldKeys(
+        parts.log, cluster, peers, databases, parts.slot_cleanup, propagation.propagate, settle
+    )
     migrations = Migrations(
         cluster,
         jobs,
@@ -112,8 +117,8 @@ def make_migrations(parts: Parts, cluster: Cluster) -> Migrations:
     )
     replication.on_role_change.append(migrations.role_changed)
     replication.on_data_replaced.append(migrations.data_replaced)
-    replication.on_link_session.append(tracking.follow)
-    parts.clients.on_removed += [source.session_closed, target.session_closed]
+    replication.on_link_client.append(tracking.follow)
+    parts.clients.on_removed.extend([source.client_closed, target.client_closed])
     parts.acl.node_secrets = peers.secrets
     parts.cron.every_second.append(migrations.every_second)
     parts.faults.on_cut.append(migrations.cut_off)

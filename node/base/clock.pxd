@@ -1,4 +1,4 @@
-"""Reads the system clocks."""
+"""Reads the system clocks; see clock.pyx for the cached time."""
 
 from libc.stdint cimport int64_t
 
@@ -22,3 +22,18 @@ cdef inline timespec time_of_day() noexcept nogil:
     cdef timespec now
     clock_gettime(CLOCK_REALTIME, &now)
     return now
+
+
+cdef class Clock:
+    cdef public int64_t now_ms
+    cdef readonly int64_t stepped_ms  # the sum of the wall clock's steps: Unix time minus steady time
+    cdef readonly list on_step  # called with the new `stepped_ms`
+    cdef int64_t _least_ns, _most_ns  # bounds of the offset, since the process may be preempted between reads
+    cdef int64_t _latest_ms
+    cdef public bint is_stopped  # time passes only when `now_ms` is set
+
+    cdef int refresh(self) except -1
+    cpdef int64_t steady_after(self, int64_t delay_ms) noexcept
+
+    cdef inline int64_t steady(self) noexcept:
+        return self.now_ms - self.stepped_ms

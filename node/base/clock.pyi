@@ -1,6 +1,7 @@
 from collections.abc import Callable
 
 class Clock:
+    is_stopped: bool
     now_ms: int
     @property
     def steady_ms(self) -> int: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""The cached time of a turn. The reactor updates it each millisecond; in Python that costs ten commands.
+"""The cached time of a turn, so that a command costs no system call. The event loop updates it each millisecond.
 
 There are two times. *Unix time* is the wall clock, which anybody may set: it is for expiry times and for
 timestamps that are shown or sent. *Steady time* is for every timeout, pause, period and age. It starts at Unix
@@ -26,13 +26,6 @@ cdef inline int64_t _read_ns(int clock) noexcept:
 cdef class Clock:
     """`now_ms` is Unix time and `steady_ms` steady time, in milliseconds, as of the last update."""
 
-    cdef public object now_ms
-    cdef readonly int64_t stepped_ms  # the sum of the wall clock's steps: Unix time minus steady time
-    cdef readonly list on_step  # called with the new `stepped_ms`
-    cdef int64_t _least_ns, _most_ns  # bounds of the offset, since the process may be preempted between reads
-    cdef int64_t _latest_ms
-    cdef dict __dict__  # so that the clock can be stopped by replacing `update`
-
     def __init__(self):
         cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _read_ns(CLOCK_REALTIME)
         self._least_ns, self._most_ns = unix_ns - _read_ns(CLOCK_BOOTTIME), unix_ns - before_ns
@@ -41,13 +34,19 @@ cdef class Clock:
 
     @property
     def steady_ms(self):
-        return <int64_t> self.now_ms - self.stepped_ms
+        return self.steady()
 
     def update(self):
         """Reads the clocks; returns Unix time."""
+        self.refresh()
+        return self.now_ms
+
+    cdef int refresh(self) except -1:
         cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _read_ns(CLOCK_REALTIME)
         cdef int64_t least_ns = unix_ns - _read_ns(CLOCK_BOOTTIME), most_ns = unix_ns - before_ns
         cdef int64_t now_ms = unix_ns // MS, stepped_ms = self.stepped_ms
+        if self.is_stopped:
+            return 0
         if most_ns < self._least_ns - MS or least_ns > self._most_ns + MS:
             stepped_ms += (least_ns - self._least_ns) // MS
             self._least_ns, self._most_ns = least_ns, most_ns
@@ -57,14 +56,14 @@ cdef class Clock:
             self.stepped_ms = now_ms - self._latest_ms
             for notify in self.on_step:
                 notify(self.stepped_ms)
-        return self.now_ms
+        return 0
 
     def update_steady(self):
         """Reads the clocks; returns steady time."""
         self.update()
         return self.steady_ms
 
-    def steady_after(self, int64_t delay_ms):
+    cpdef int64_t steady_after(self, int64_t delay_ms) noexcept:
         """The steady time `delay_ms` after the last update, at most the largest that 64 bits hold."""
-        cdef int64_t steady_ms = <int64_t> self.now_ms - self.stepped_ms
+        cdef int64_t steady_ms = self.steady()
         return steady_ms + min(delay_ms, INT64_MAX - steady_ms)

@@ -7,7 +7,7 @@ references) it takes a measured 470 to 680 ms, and by default it runs when a qua
 So objects that survive two young collections are frozen: the collector ignores them, and only reference
 counting frees them. A collection then visits at most 25,000 objects, about 5 ms. The price is that a cycle
 this old is never collected. So long-lived objects must break their cycles when they end (a closed connection
-drops its session), and the keyspace must contain no cycles.
+drops its client), and the keyspace must contain no cycles.
 """
 
 from __future__ import annotations

@@ -5,11 +5,19 @@ from libc.stdint cimport int64_t
 
 cdef class Counters:
     cdef public int64_t commands_processed, commands_ns
-    cdef public int64_t reads_processed, writes_processed, input_bytes, output_bytes
+    cdef public int64_t reads_processed, writes_processed, input_bytes, output_bytes, replication_output_bytes
     cdef public int64_t batches, requests
-    cdef public int64_t approached_batches, approached_keys
+    cdef public int64_t prefetched_batches, prefetched_keys
     cdef public int64_t turns, serving_turns, turns_ns
+    cdef public int64_t connections_received, connections_rejected, error_replies
+    cdef readonly dict errors
     cdef int64_t _batches_then  # `batches` at the end of the last turn
+
+    cdef int count_error(self, const char* text, size_t size) except -1
+
+    cdef inline void prefetched(self, int keys) noexcept:
+        self.prefetched_batches += 1
+        self.prefetched_keys += keys
 
     cdef inline void received(self, size_t size) noexcept:
         """Counts one read of `size` bytes."""

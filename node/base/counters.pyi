@@ -1,4 +1,9 @@
 class Counters:
+    replication_output_bytes: int
+    connections_received: int
+    connections_rejected: int
+    error_replies: int
+    errors: dict[bytes, int]
     commands_processed: int
     commands_ns: int
     reads_processed: int
@@ -7,10 +12,11 @@ class Counters:
     output_bytes: int
     batches: int
     requests: int
-    approached_batches: int
-    approached_keys: int
+    prefetched_batches: int
+    prefetched_keys: int
     turns: int
     serving_turns: int
     turns_ns: int
 
     def reset_counters(self) -> None: ...
+    def add_error(self, text: bytes) -> None: ...

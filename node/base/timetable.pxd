@@ -1,4 +1,4 @@
-"""See timers.pyx."""
+"""See timetable.pyx."""
 
 from libc.stdint cimport int64_t
 

@@ -87,16 +87,3 @@ def _single(line: bytes, at: int, parts: list[bytes]) -> int | None:
             parts.append(b"\\")
             at += 1
     return None
-
-
-def quote(word: bytes) -> bytes:
-    """Double-quotes `word` so that `split_words` restores it."""
-    out = bytearray(b'"')
-    for byte in word:
-        if byte in _UNESCAPES:
-            out += _UNESCAPES[byte]
-        elif 32 <= byte < 127:
-            out.append(byte)
-        else:
-            out += b"\\x%02x" % byte
-    return bytes(out + b'"')

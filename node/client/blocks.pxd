@@ -1,4 +1,4 @@
-"""What a session waits for: see blocks.pyx."""
+"""What a blocked client waits for: see blocks.pyx."""
 
 from libc.stdint cimport int64_t
 

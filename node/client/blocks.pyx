@@ -1,17 +1,17 @@
 # cython: language_level=3
-"""What a session waits for."""
+"""What a blocked client waits for."""
 
 cimport cython
 
 
 @cython.auto_pickle(False)
 cdef class Block:
-    """Returned by a handler instead of a reply: the session blocks.
+    """Returned by a handler instead of a reply: the client blocks.
 
-    `deadline_ms` is the call's `now_ms` plus the timeout, None for no timeout; its timer runs on steady time.
+    `deadline_ms` is the client's `now_ms` plus the timeout, None for no timeout; its timer runs on steady time.
     `timed_out` builds the reply on timeout. `cancel` is
     called however the wait ends, so that the code that would have answered drops it. With `retry`, the
-    request runs again when the session resumes. CLIENT UNBLOCK can end a wait that `may_time_out`, even one
+    request runs again when the client resumes. CLIENT UNBLOCK can end a wait that `may_time_out`, even one
     without a deadline. `timer` is set by the code that watches the deadline.
     """
 

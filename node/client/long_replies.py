@@ -11,8 +11,9 @@ from typing import TypeVar
 
 from node.base.clock import Clock
 from node.base.timers import Timers
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
-from node.client.session import Block, Session
 
 SLICE_S = 0.0002
 ITEMS_AT_ONCE = 32
@@ -28,7 +29,7 @@ class _Building:
     def __init__(self, pieces: Iterator[bytes], finish: Finish) -> None:
         self._pieces, self._finish = pieces, finish
         self._chunks: list[bytes] = []
-        self.waiting: dict[Session, None] = {}
+        self.waiting: dict[Client, None] = {}
 
     def run_slice(self) -> list[bytes] | None:
         """Returns the reply's chunks when it is complete."""
@@ -51,35 +52,33 @@ class LongReplies:
         self._timers = timers
         self._in_progress: dict[Hashable, _Building] = {}
 
-    def array(
-        self, session: Session, items: Sequence[Item], encode: Callable[[Item], bytes]
-    ) -> bytes | Block:
+    def array(self, client: Client, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes | Block:
         """An array of `items`; a short one is built at once."""
-        return self.each(session, b"*%d\r\n" % len(items), items, encode)
+        return self.each(client, b"*%d\r\n" % len(items), items, encode)
 
     def each(
-        self, session: Session, head: bytes, items: Sequence[Item], encode: Callable[[Item], bytes]
+        self, client: Client, head: bytes, items: Sequence[Item], encode: Callable[[Item], bytes]
     ) -> bytes | Block:
         """`head`, then each of `items`; a short reply is built at once."""
         pieces = chain([head], map(encode, items))
-        return b"".join(pieces) if len(items) <= ITEMS_AT_ONCE else self.answer(session, pieces)
+        return b"".join(pieces) if len(items) <= ITEMS_AT_ONCE else self.answer(client, pieces)
 
     def answer(
-        self, session: Session, pieces: Iterator[bytes], finish: Finish = list, shared_as: Hashable = None
+        self, client: Client, pieces: Iterator[bytes], finish: Finish = list, shared_as: Hashable = None
     ) -> bytes | Block:
         """The reply that consists of `pieces`. An empty piece only marks a point where a slice may end.
 
         Clients that give the same `shared_as` meanwhile get the same reply. A lone client never waits.
         """
-        if session.deny_blocking or len(self._clients.sessions) <= 1:
+        if client.in_unit or len(self._clients.by_id) <= 1:
             return b"".join(finish(list(pieces)))
-        name = session if shared_as is None else shared_as
+        name = client if shared_as is None else shared_as
         if name not in self._in_progress:
             self._in_progress[name] = _Building(pieces, finish)
             self._later(name)
         waiting = self._in_progress[name].waiting
-        waiting[session] = None
-        return Block(POSTPONED, None, lambda: b"", lambda: waiting.pop(session), may_time_out=False)
+        waiting[client] = None
+        return Block(POSTPONED, None, lambda: b"", lambda: waiting.pop(client), may_time_out=False)
 
     def _later(self, name: Hashable) -> None:
         self._timers.at(self._clock.update_steady() + 1, lambda: self._work(name))
@@ -92,5 +91,5 @@ class LongReplies:
                 self._in_progress[name] = building
                 self._later(name)
                 return
-            for session in list(building.waiting):
-                self._clients.unblock_paced(session, chunks)
+            for client in list(building.waiting):
+                self._clients.unblock_paced(client, chunks)

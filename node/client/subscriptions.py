@@ -1,4 +1,4 @@
-"""What a session is subscribed to."""
+"""What a client is subscribed to."""
 
 from __future__ import annotations
 

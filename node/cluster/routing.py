@@ -1,7 +1,7 @@
 """Which requests are served here, and where the others are sent.
 
-The dispatcher's fast path only checks `served` (`served_readonly` for READONLY sessions): one byte per slot,
-rebuilt whenever the core reports that routes changed. Zero means that the full path decides, with `route`:
+The dispatcher checks `served` (`served_readonly` for READONLY clients): one byte per slot,
+rebuilt whenever the core reports that routes changed. Zero means that `route` decides:
 the slot belongs to another node (MOVED) or is migrating (ASK, TRYAGAIN), or the cluster is down.
 
 Source: the Redis cluster specification, "MOVED redirection", "ASK redirection", "Multi-keys operations" and
@@ -16,17 +16,17 @@ from gossip.core import Core
 from gossip.member import Member
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
-from node.registry.registry import Command
+from node.client.client import Client
+from node.client.transaction import spans_databases
+from node.registry.command import Command
 from node.registry.spec import Flag
-from node.client.queue import spans_databases
-from node.client.session import Session
 
 UNBOUND = b"-CLUSTERDOWN Hash slot not served\r\n"
 DOWN = b"-CLUSTERDOWN The cluster is down\r\n"
 DOWN_READS_ONLY = b"-CLUSTERDOWN The cluster is down and only accepts read commands\r\n"
 TRYAGAIN = b"-TRYAGAIN Multiple keys request during rehashing of slot\r\n"
 
-CountKeys = Callable[[Session, Command, list[bytes]], int]
+CountKeys = Callable[[Client, Command, list[bytes]], int]
 """How many of the keys of a request exist here."""
 
 
@@ -36,14 +36,14 @@ def copy_error(core: Core) -> bytes:
 
 
 class Router:
-    """`endpoint` formats the host:port of a redirect for a session; `reads_when_down` and
+    """`endpoint` formats the host:port of a redirect for a client; `reads_when_down` and
     `shard_channels_when_down` read the directives.
     """
 
     def __init__(
         self,
         core: Core,
-        endpoint: Callable[[Session, Member], str],
+        endpoint: Callable[[Client, Member], str],
         reads_when_down: Callable[[], bool],
         shard_channels_when_down: Callable[[], bool],
         count_keys: CountKeys,
@@ -56,11 +56,10 @@ class Router:
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = SlotSet()
-        self._when_free = bytes(SLOT_COUNT), bytes(SLOT_COUNT)  # both arrays, if no slot were held
-        self._held: dict[int, int] = {}
+        self._suspended: set[int] = set()
 
     def rebuild(self) -> None:
-        """Rebuilds the arrays from the core's state, in place, since sessions hold references to them."""
+        """Rebuilds the arrays from the core's state, in place, since clients hold references to them."""
         state = self._core.state
         own = readable = SlotSet()
         if self._core.ok:
@@ -69,30 +68,25 @@ class Router:
                 readable = own
             elif state.my_primary is not None:
                 readable = state.my_primary.slots
-        self.served[:], self.served_readonly[:] = self._when_free
         _change(self.served, self._own, own)
         _change(self.served_readonly, self._readable, readable)
         self._own, self._readable = own, readable
-        self._when_free = bytes(self.served), bytes(self.served_readonly)
-        for slot in self._held:
+        for slot in self._suspended:
             self.served[slot] = self.served_readonly[slot] = 0
 
-    # Held slots: their requests take the full path
-
-    def hold(self, slot: int) -> None:
-        self._held[slot] = self._held.get(slot, 0) + 1
+    def suspend(self, slot: int) -> None:
+        """Has `route` decide for a slot whose state is ahead of the arrays, until `resume`."""
+        self._suspended.add(slot)
         self.served[slot] = self.served_readonly[slot] = 0
 
-    def free(self, slot: int) -> None:
-        if holders := self._held.pop(slot) - 1:
-            self._held[slot] = holders
-            return
-        own, readable = self._when_free
-        self.served[slot], self.served_readonly[slot] = own[slot], readable[slot]
+    def resume(self) -> None:
+        while self._suspended:
+            slot = self._suspended.pop()
+            self.served[slot], self.served_readonly[slot] = slot in self._own, slot in self._readable
 
     def route(
         self,
-        session: Session,
+        client: Client,
         command: Command,
         argv: list[bytes],
         slot: int,
@@ -107,7 +101,7 @@ class Router:
         if owner is None:
             return UNBOUND
         if command.flags & Flag.PUBSUB:
-            return self._route_channel(session, slot, owner, asking)
+            return self._route_channel(client, slot, owner, asking)
         if not self._core.ok:
             if not self._reads_when_down():
                 return DOWN
@@ -117,30 +111,30 @@ class Router:
             return None  # keys of an open slot may be moved from wherever they are
         if owner.myself:
             target = state.migrating.get(slot)
-            return None if target is None else self._migrating(session, command, argv, slot, keys, target)
+            return None if target is None else self._migrating(client, command, argv, slot, keys, target)
         if slot in state.importing and (asking or command.flags & Flag.ASKING):
             several = len(set(keys)) > 1
-            missing = several and self._count_keys(session, command, keys) < len(keys)
-            return TRYAGAIN if missing or _spans(session, command, argv) else None
-        if session.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
+            missing = several and self._count_keys(client, command, keys) < len(keys)
+            return TRYAGAIN if missing or _spans(client, command, argv) else None
+        if client.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
             return None
-        return self._redirect(b"MOVED", session, slot, owner)
+        return self._redirect(b"MOVED", client, slot, owner)
 
-    def _route_channel(self, session: Session, slot: int, owner: Member, asking: bool) -> bytes | None:
+    def _route_channel(self, client: Client, slot: int, owner: Member, asking: bool) -> bytes | None:
         """Every node of the shard that owns the slot serves its shard channels, wherever its keys are."""
         if not (self._core.ok or self._shard_channels_when_down()):
             return DOWN
         state = self._core.state
         if owner is state.my_primary or (asking and slot in state.importing):
             return None
-        return self._redirect(b"MOVED", session, slot, owner)
+        return self._redirect(b"MOVED", client, slot, owner)
 
     def keeps_channels(self, slot: int) -> bool:
         """Whether shard channels of `slot` may have subscribers here."""
         state = self._core.state
         return state.owner(slot) is state.my_primary or slot in state.importing
 
-    def route_waiting(self, session: Session, slot: int, reads: bool) -> bytes | None:
+    def route_waiting(self, client: Client, slot: int, reads: bool) -> bytes | None:
         """The reply that unblocks a client waiting for keys of `slot` that will never be here; else None.
 
         Clients stay blocked on a migrating slot until it has another owner. `reads`: the client only reads.
@@ -153,32 +147,32 @@ class Router:
             return UNBOUND
         if owner.myself or slot in state.importing:
             return None
-        if session.readonly and reads and owner is state.me.primary:
+        if client.readonly and reads and owner is state.me.primary:
             return None
-        return self._redirect(b"MOVED", session, slot, owner)
+        return self._redirect(b"MOVED", client, slot, owner)
 
     def _migrating(
         self,
-        session: Session,
+        client: Client,
         command: Command,
         argv: list[bytes],
         slot: int,
         keys: list[bytes],
         target: Member,
     ) -> bytes | None:
-        if _spans(session, command, argv):
+        if _spans(client, command, argv):
             return TRYAGAIN
-        here = self._count_keys(session, command, keys)
+        here = self._count_keys(client, command, keys)
         if here == len(keys):
             return None
-        return TRYAGAIN if here else self._redirect(b"ASK", session, slot, target)
+        return TRYAGAIN if here else self._redirect(b"ASK", client, slot, target)
 
-    def _redirect(self, kind: bytes, session: Session, slot: int, owner: Member) -> bytes:
-        return b"-%b %d %b\r\n" % (kind, slot, self._endpoint(session, owner).encode())
+    def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
+        return b"-%b %d %b\r\n" % (kind, slot, self._endpoint(client, owner).encode())
 
 
-def _spans(session: Session, command: Command, argv: list[bytes]) -> bool:
-    return len(session.call.databases) > 1 and spans_databases(command, argv)
+def _spans(client: Client, command: Command, argv: list[bytes]) -> bool:
+    return len(client.databases) > 1 and spans_databases(command, argv)
 
 
 def _change(served: bytearray, old: SlotSet, new: SlotSet) -> None:

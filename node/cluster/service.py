@@ -42,6 +42,7 @@ from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.cluster.bus import Bus, Secure
 from node.cluster.endpoints import audience
 from node.cluster.nodes_file import NodesFile, NodesFileError
@@ -50,7 +51,6 @@ from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log as NodeLog
-from node.client.session import Session
 
 T = TypeVar("T")
 
@@ -97,7 +97,6 @@ class Cluster:
         self._busy = False
         self._running = False
         self._put_off: list[Effect] = []
-        self._ordered: list[int] = []  # slots that `order_slot` has made the router hold
         self._turn_is_open = False  # whether `order_slot` was called in this turn
         self._published: list[tuple[bytes, bytes, bool]] = []  # this turn's messages for other nodes
         self._written = trio.Event()  # set when nodes.conf has changed
@@ -191,10 +190,10 @@ class Cluster:
         """Runs a command about one slot, which may be one of thousands in a row.
 
         The change affects routing at once, and is in nodes.conf before the turn's replies are sent
-        (`end_of_turn`). Until the core has applied the other consequences, the slot takes the full path.
+        (`end_of_turn`). Until the core has applied the other consequences, each request for the slot is
+        routed.
         """
-        self.router.hold(slot)
-        self._ordered.append(slot)
+        self.router.suspend(slot)
         self._turn_is_open = True
         return self._ask(what)
 
@@ -304,14 +303,9 @@ class Cluster:
             self._cannot_keep(failed)
         finally:
             self._busy = False
-        if self._ordered and self.core.slots_concluded:
-            self._free_ordered()
+        if self.core.slots_concluded:
+            self.router.resume()
         self._arm()
-
-    def _free_ordered(self) -> None:
-        ordered, self._ordered = self._ordered, []
-        for slot in ordered:
-            self.router.free(slot)
 
     def _do_put_off(self) -> None:
         if not self._deps.in_script():
@@ -391,9 +385,9 @@ class Cluster:
 
     # Redirects
 
-    def endpoint(self, session: Session, member: Member) -> str:
+    def endpoint(self, client: Client, member: Member) -> str:
         """The address of a redirect; an empty host means the one that the client already used."""
-        told = audience(self._config, session.address, over_tls=session.over_tls)
+        told = audience(self._config, client.address, over_tls=client.over_tls)
         return f"{told.host(member) or ''}:{told.port(member)}"
 
 

@@ -12,15 +12,16 @@ from node.acl.selector import Selector
 from node.acl.service import Acl
 from node.acl.user import User
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.registry.args import integer
+from node.registry.command import Command
 from node.registry.help import help_reply
-from node.registry.registry import Command, Table
+from node.registry.registry import Table
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import Block
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS
@@ -48,9 +49,9 @@ def _check_at_most(argv: list[bytes], words: int) -> None:
     b"ACL|SETUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
     complexity="O(N), N: rules given",
 )  # fmt: skip
-def setuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def setuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Creates or changes a user, applying all of the rules or none."""
-    acl.set_user(call.session, argv[2], argv[3:])
+    acl.set_user(client, argv[2], argv[3:])
     return OK
 
 
@@ -58,22 +59,22 @@ def setuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     b"ACL|DELUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
     complexity="O(N), N: clients",
 )  # fmt: skip
-def deluser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def deluser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Removes users, and disconnects their clients."""
-    return number(acl.delete_users(call.session, argv[2:]))
+    return number(acl.delete_users(client, argv[2:]))
 
 
 @command(
     b"ACL|GETUSER", arity=3, group="server", since="6.0.0", flags=_ADMIN, needs=Acl,
     complexity="O(N), N: rules of the user",
 )  # fmt: skip
-def getuser(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def getuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Describes a user, and which clients have logged in with each of its passwords."""
     user = acl.users.get(argv[2])
-    return call.reply.null if user is None else _described(user, call.reply, _logins(acl, user, call))
+    return client.reply.null if user is None else _described(user, client.reply, _logins(acl, user, client))
 
 
-def _logins(acl: Acl, user: User, call: Call) -> bytes:
+def _logins(acl: Acl, user: User, client: Client) -> bytes:
     """For each password: the clients logged in with it, and the time and client of the last login."""
     told = []
     for password, clients in acl.clients_by_password(user).items():
@@ -82,9 +83,9 @@ def _logins(acl: Acl, user: User, call: Call) -> bytes:
             (bulk(b"password"), bulk(password)),
             (bulk(b"clients"), array([number(client.id) for client in clients])),
             (bulk(b"last-login"), number(last.at_ms if last else 0)),
-            (bulk(b"last-client"), bulk(acl.client_line(last.session) if last else b"")),
+            (bulk(b"last-client"), bulk(acl.client_line(last.client) if last else b"")),
         ]
-        told.append(call.reply.map(fields))
+        told.append(client.reply.map(fields))
     return array(told)
 
 
@@ -124,32 +125,32 @@ def _limits_of(selector: Selector) -> list[tuple[bytes, bytes]]:
     b"ACL|LIST", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
     complexity=_OVER_USERS,
 )  # fmt: skip
-def list_(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
+def list_(acl: Acl, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Describes all users, in the format of the ACL file."""
-    return replies.array(call.session, acl.sorted_users(), lambda user: bulk(user.line()))
+    return replies.array(client, acl.sorted_users(), lambda user: bulk(user.line()))
 
 
 @command(
     b"ACL|USERS", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
     complexity=_OVER_USERS,
 )  # fmt: skip
-def users(acl: Acl, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
+def users(acl: Acl, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Lists the names of all users."""
-    return replies.array(call.session, acl.sorted_users(), lambda user: bulk(user.name))
+    return replies.array(client, acl.sorted_users(), lambda user: bulk(user.name))
 
 
 @command(b"ACL|WHOAMI", arity=2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
-def whoami(call: Call, _argv: list[bytes]) -> bytes:
+def whoami(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the user name of this connection."""
-    return bulk(call.session.user)
+    return bulk(client.user)
 
 
 @command(
     b"ACL|LOAD", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
 )  # fmt: skip
-def load(acl: Acl, call: Call, _argv: list[bytes]) -> bytes:
+def load(acl: Acl, client: Client, _argv: list[bytes]) -> bytes:
     """Replaces all users with those in the ACL file."""
-    acl.load(call.session)
+    acl.load(client)
     return OK
 
 
@@ -157,7 +158,7 @@ def load(acl: Acl, call: Call, _argv: list[bytes]) -> bytes:
     b"ACL|SAVE", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
     tips=_EVERYWHERE,
 )  # fmt: skip
-def save(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
+def save(acl: Acl, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes the users to the ACL file."""
     acl.save()
     return OK
@@ -170,7 +171,7 @@ def save(acl: Acl, _call: Call, _argv: list[bytes]) -> bytes:
     b"ACL|CAT", arity=-2, group="server", since="6.0.0", flags=_FLAGS, needs=Acl,
     complexity="O(N), N: commands",
 )  # fmt: skip
-def cat(acl: Acl, _call: Call, argv: list[bytes]) -> bytes:
+def cat(acl: Acl, _client: Client, argv: list[bytes]) -> bytes:
     """Lists the command categories, or the commands in one category."""
     _check_at_most(argv, 3)
     if len(argv) == 2:
@@ -185,7 +186,7 @@ def cat(acl: Acl, _call: Call, argv: list[bytes]) -> bytes:
     b"ACL|DRYRUN", arity=-4, group="server", since="7.0.0", flags=_ADMIN, needs=(Acl, Table),
     complexity="O(1).",
 )  # fmt: skip
-def dryrun(acl: Acl, table: Table, call: Call, argv: list[bytes]) -> bytes:
+def dryrun(acl: Acl, table: Table, client: Client, argv: list[bytes]) -> bytes:
     """Checks whether a user may run a command, without running it."""
     user, request = acl.users.get(argv[2]), argv[3:]
     if user is None:
@@ -195,7 +196,7 @@ def dryrun(acl: Acl, table: Table, call: Call, argv: list[bytes]) -> bytes:
         raise CommandError(b"ERR Command '%b' not found" % argv[3])
     if not found.arity_fits(len(request)):
         raise CommandError(b"ERR wrong number of arguments for '%b' command" % found.title)
-    denial = acl.denial_of(user, call.session, found, request)
+    denial = acl.denial_of(user, client, found, request)
     return OK if denial is None else bulk(denial.full_text())
 
 
@@ -210,34 +211,34 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
     b"ACL|LOG", arity=-2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
     complexity="O(N), N: entries returned",
 )  # fmt: skip
-def log(acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def log(acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns recent denials, or clears the log."""
     _check_at_most(argv, 3)
     if len(argv) == 3 and argv[2].upper() == b"RESET":
         acl.log.entries.clear()
         return OK
     count = max(integer(argv[2]), 0) if len(argv) == 3 else _ENTRIES
-    return replies.array(call.session, acl.log.entries[:count], lambda entry: _told(entry, call))
+    return replies.array(client, acl.log.entries[:count], lambda entry: _told(entry, client))
 
 
-def _told(entry: Entry, call: Call) -> bytes:
+def _told(entry: Entry, client: Client) -> bytes:
     fields = (
         (b"count", number(entry.count)),
         (b"reason", bulk(_REASONS[entry.reason].encode())),
         (b"context", bulk(entry.context.value)),
         (b"object", bulk(entry.object)),
         (b"username", bulk(entry.user)),
-        (b"age-seconds", call.reply.double((call.now_ms - entry.updated_ms) / 1000)),
+        (b"age-seconds", client.reply.double((client.now_ms - entry.updated_ms) / 1000)),
         (b"client-info", bulk(entry.client)),
         (b"entry-id", number(entry.id)),
         (b"timestamp-created", number(entry.created_ms)),
         (b"timestamp-last-updated", number(entry.updated_ms)),
     )
-    return call.reply.map([(bulk(name), value) for name, value in fields])
+    return client.reply.map([(bulk(name), value) for name, value in fields])
 
 
 @command(b"ACL|GENPASS", arity=-2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
-def genpass(_call: Call, argv: list[bytes]) -> bytes:
+def genpass(_client: Client, argv: list[bytes]) -> bytes:
     """Generates a random hexadecimal password, of 256 bits by default."""
     _check_at_most(argv, 3)
     bits = integer(argv[2]) if len(argv) == 3 else _PASSWORD_BITS
@@ -253,7 +254,7 @@ def genpass(_call: Call, argv: list[bytes]) -> bytes:
 @command(
     b"ACL|HELP", arity=2, group="server", since="6.0.0", flags=LOADING | STALE, complexity="O(1)",
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply("ACL", _HELP)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
@@ -12,8 +14,6 @@ from node.registry.spec import ADMIN, BLOCKING, NO_ASYNC_LOADING, NOSCRIPT, comm
 from node.replication.service import Replication
 from node.resp.encode import array, error, simple
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import Block
 
 _ON_REPLICA = (
     b"ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just "
@@ -26,7 +26,7 @@ _NO_AOF = b"ERR WAITAOF cannot be used when numlocal is set but appendonly is di
     b"BGREWRITEAOF", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
     needs=Aof, complexity="O(1)",
 )  # fmt: skip
-def bgrewriteaof(aof: Aof, _call: Call, _argv: list[bytes]) -> bytes:
+def bgrewriteaof(aof: Aof, _client: Client, _argv: list[bytes]) -> bytes:
     """Rewrites the append-only file in the background."""
     try:
         started = aof.request_rewrite()
@@ -46,7 +46,7 @@ def bgrewriteaof(aof: Aof, _call: Call, _argv: list[bytes]) -> bytes:
     tips=("request_policy:all_shards", "response_policy:agg_min"),
 )  # fmt: skip
 def waitaof(
-    aof: Aof, replication: Replication, clients: Clients, call: Call, argv: list[bytes]
+    aof: Aof, replication: Replication, clients: Clients, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Waits until all writes so far are synced to disk, here and by a number of replicas."""
     range_error = b"ERR value is out of range, must be positive"
@@ -55,17 +55,17 @@ def waitaof(
     timeout_ms = integer(argv[3], b"ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise CommandError(b"ERR timeout is negative")
-    if timeout_ms > INT64_MAX - call.now_ms:
+    if timeout_ms > INT64_MAX - client.now_ms:
         raise CommandError(b"ERR timeout is out of range")
     if not replication.is_primary:
         raise CommandError(_ON_REPLICA)
     if local and not aof.is_on:
         raise CommandError(_NO_AOF)
-    wait = _Wait(aof, replication, clients, call, local, count)
-    if wait.is_over() or call.session.deny_blocking:
+    wait = _Wait(aof, replication, clients, client, local, count)
+    if wait.is_over() or client.in_unit:
         return wait.reply()
     wait.begin()
-    deadline_ms = call.now_ms + timeout_ms if timeout_ms else None
+    deadline_ms = client.now_ms + timeout_ms if timeout_ms else None
     return Block(b"waitaof", deadline_ms, wait.reply, wait.end)
 
 
@@ -73,12 +73,12 @@ class _Wait:
     """One client's WAITAOF, which waits for the writes made before it arrived."""
 
     def __init__(
-        self, aof: Aof, replication: Replication, clients: Clients, call: Call, local: int, count: int
+        self, aof: Aof, replication: Replication, clients: Clients, client: Client, local: int, count: int
     ) -> None:
         self._aof = aof
         self._acks = replication.primary.acks
         self._clients = clients
-        self._session = call.session
+        self._client = client
         self._fed = aof.writer.fed
         self._offset = replication.stream.data_offset
         self._local = local
@@ -101,7 +101,7 @@ class _Wait:
         if self._local:
             self._aof.writer.hurry()
         if self._count:
-            self._acks.wanted_synced = True
+            self._acks.ask(synced=True)
 
     def end(self) -> None:
         self._aof.writer.on_synced.remove(self._look)
@@ -109,6 +109,6 @@ class _Wait:
 
     def _look(self) -> None:
         if self._local and not self._aof.is_on:
-            self._clients.unblock(self._session, error(_NO_AOF))
+            self._clients.unblock(self._client, error(_NO_AOF))
         elif self.is_over():
-            self._clients.unblock(self._session, self.reply())
+            self._clients.unblock(self._client, self.reply())

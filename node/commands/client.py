@@ -8,11 +8,13 @@ from __future__ import annotations
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
+from node.client.blocks import Block
+from node.client.client import Client, ReplyMode
+from node.client.lines import LISTED_AT_ONCE, client_line, client_lines
 from node.client.long_replies import LongReplies
 from node.client.registry import Clients
 from node.commands.client_filters import NOT_POSITIVE_ID, Asked, chosen
 from node.commands.connection import NAME_REFUSED, check_attribute
-from node.client.lines import LISTED_AT_ONCE, client_line, client_lines
 from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
@@ -20,8 +22,6 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, ONE, ZERO, error
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import Block, ReplyMode, Session
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _ADMIN = ADMIN | _FLAGS
@@ -53,29 +53,31 @@ def _too_many_arguments(argv: list[bytes]) -> CommandError:
     b"CLIENT|ID", arity=2, group="connection", since="5.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def id_(call: Call, _argv: list[bytes]) -> bytes:
+def id_(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the unique ID of this connection."""
-    return number(call.session.id)
+    return number(client.id)
 
 
 @command(
     b"CLIENT|INFO", arity=2, group="connection", since="6.2.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)", tips=("nondeterministic_output",), needs=Clients,
 )  # fmt: skip
-def info(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
+def info(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Describes this connection."""
-    return call.reply.verbatim(client_line(call.session, clients.clock.steady_ms, argv) + b"\n")
+    return client.reply.verbatim(client_line(client, clients.clock.steady_ms, argv) + b"\n")
 
 
 @command(
     b"CLIENT|LIST", arity=-2, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
     complexity=_OVER_CLIENTS, tips=("nondeterministic_output",), needs=(Clients, Acl, LongReplies),
 )  # fmt: skip
-def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def list_(
+    clients: Clients, acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]
+) -> bytes | Block:
     """Describes open connections."""
-    caller, now_ms, encoder = call.session, clients.clock.steady_ms, call.reply
+    caller, now_ms, encoder = client, clients.clock.steady_ms, client.reply
     if len(argv) == 2:
-        candidates, fits = list(clients.sessions.values()), None
+        candidates, fits = list(clients.by_id.values()), None
     else:
         asked = Asked(caller, acl, now_ms)
         candidates, fits = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
@@ -85,12 +87,12 @@ def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: li
     # The caller's own line is built now, before it is blocked.
     own = client_line(caller, now_ms, argv) + b"\n" if fits is None or fits(caller) else b""
 
-    def line(session: Session) -> bytes:
-        if session is caller:
+    def line(client: Client) -> bytes:
+        if client is caller:
             return own
-        if session.id not in clients.sessions or (fits is not None and not fits(session)):
+        if client.id not in clients.by_id or (fits is not None and not fits(client)):
             return b""
-        return client_line(session, now_ms) + b"\n"
+        return client_line(client, now_ms) + b"\n"
 
     def framed(chunks: list[bytes]) -> list[bytes]:
         return [encoder.verbatim_head(sum(map(len, chunks))), *chunks, b"\r\n"]
@@ -105,19 +107,19 @@ def list_(clients: Clients, acl: Acl, replies: LongReplies, call: Call, argv: li
     b"CLIENT|GETNAME", arity=2, group="connection", since="2.6.9", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def getname(call: Call, _argv: list[bytes]) -> bytes:
+def getname(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the name of this connection, or null."""
-    return call.reply.optional(call.session.name or None)
+    return client.reply.optional(client.name or None)
 
 
 @command(
     b"CLIENT|SETNAME", arity=3, group="connection", since="2.6.9", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)", tips=_EVERYWHERE,
 )  # fmt: skip
-def setname(call: Call, argv: list[bytes]) -> bytes:
+def setname(client: Client, argv: list[bytes]) -> bytes:
     """Names the connection; an empty name clears it."""
     check_attribute(argv[2], NAME_REFUSED)
-    call.session.name = argv[2]
+    client.name = argv[2]
     return OK
 
 
@@ -125,16 +127,16 @@ def setname(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|SETINFO", arity=4, group="connection", since="7.2.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)", tips=_EVERYWHERE,
 )  # fmt: skip
-def setinfo(call: Call, argv: list[bytes]) -> bytes:
+def setinfo(client: Client, argv: list[bytes]) -> bytes:
     """Sets the name or version of the client's library."""
     attribute = argv[2].lower()
     if attribute not in (b"lib-name", b"lib-ver"):
         raise CommandError(b"ERR Unrecognized option '%b'" % argv[2])
     check_attribute(argv[3], b"ERR %b cannot contain spaces, newlines or special characters." % argv[2])
     if attribute == b"lib-name":
-        call.session.lib_name = argv[3]
+        client.lib_name = argv[3]
     else:
-        call.session.lib_version = argv[3]
+        client.lib_version = argv[3]
     return OK
 
 
@@ -142,18 +144,17 @@ def setinfo(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|REPLY", arity=3, group="connection", since="3.2.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def reply(call: Call, argv: list[bytes]) -> bytes:
+def reply(client: Client, argv: list[bytes]) -> bytes:
     """Turns replies on or off, or skips the reply to the next command."""
-    session, mode = call.session, argv[2].upper()
+    client, mode = client, argv[2].upper()
     if mode == b"ON":
-        session.reply_mode = ReplyMode.ON
+        client.reply_mode = ReplyMode.ON
     elif mode == b"OFF":
-        session.reply_mode = ReplyMode.OFF
+        client.reply_mode = ReplyMode.OFF
     elif mode != b"SKIP":
         raise CommandError(SYNTAX)
-    elif session.reply_mode is not ReplyMode.OFF:
-        session.reply_mode = ReplyMode.SKIP_NEXT
-    session.update_guard()
+    elif client.reply_mode is not ReplyMode.OFF:
+        client.reply_mode = ReplyMode.SKIP_NEXT
     return OK
 
 
@@ -161,9 +162,9 @@ def reply(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|NO-EVICT", arity=3, group="connection", since="7.0.0", flags=_ADMIN, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def no_evict(call: Call, argv: list[bytes]) -> bytes:
+def no_evict(client: Client, argv: list[bytes]) -> bytes:
     """Protects the connection from being closed to free memory."""
-    call.session.no_evict = _on_or_off(argv[2])
+    client.no_evict = _on_or_off(argv[2])
     return OK
 
 
@@ -171,9 +172,9 @@ def no_evict(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|NO-TOUCH", arity=3, group="connection", since="7.2.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def no_touch(call: Call, argv: list[bytes]) -> bytes:
+def no_touch(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether this connection's commands count as uses of their keys."""
-    call.session.no_touch = _on_or_off(argv[2])
+    client.no_touch = _on_or_off(argv[2])
     return OK
 
 
@@ -181,12 +182,11 @@ def no_touch(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|IMPORT-SOURCE", arity=3, group="connection", since="8.1.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)", needs=Config,
 )  # fmt: skip
-def import_source(config: Config, call: Call, argv: list[bytes]) -> bytes:
+def import_source(config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Marks this connection as importing data, which lets it see expired keys."""
     if argv[2].lower() != b"off" and not config[IMPORT_MODE]:
         raise CommandError(b"ERR Server is not in import mode")
-    call.session.imports = _on_or_off(argv[2])
-    call.session.update_guard()
+    client.imports = _on_or_off(argv[2])
     return OK
 
 
@@ -194,15 +194,14 @@ def import_source(config: Config, call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|CAPA", arity=-3, group="connection", since="8.0.0", flags=_FLAGS | ALLOW_BUSY,
     categories=_CONNECTION, complexity="O(1)",
 )  # fmt: skip
-def capa(call: Call, argv: list[bytes]) -> bytes:
+def capa(client: Client, argv: list[bytes]) -> bytes:
     """Declares the client's capabilities.
 
     With `redirect`, a replica outside a cluster redirects the client to its primary. Unknown capabilities are
     ignored. Source: https://valkey.io/commands/client-capa/
     """
     if any(word.lower() == b"redirect" for word in argv[2:]):
-        call.session.follows_redirects = True
-        call.session.update_guard()
+        client.follows_redirects = True
     return OK
 
 
@@ -213,11 +212,11 @@ def capa(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|KILL", arity=-3, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
     complexity=_OVER_CLIENTS, needs=(Clients, Acl),
 )  # fmt: skip
-def kill(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def kill(clients: Clients, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Closes connections."""
-    caller = call.session
+    caller = client
     if len(argv) == 3:
-        killed = [session for session in clients if session.address == argv[2]]
+        killed = [client for client in clients if client.address == argv[2]]
         if not killed:
             raise CommandError(b"ERR No such client")
         _kill(killed, caller)
@@ -229,20 +228,20 @@ def kill(clients: Clients, acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     return number(len(killed))
 
 
-def _kill(sessions: list[Session], caller: Session) -> None:
+def _kill(clients: list[Client], caller: Client) -> None:
     """Closes the connections; the caller's own is closed after its reply."""
-    for session in sessions:
-        if session is caller:
-            session.close_after_reply()
+    for client in clients:
+        if client is caller:
+            client.close_after_reply()
         else:
-            session.transport.close(after_output=False)
+            client.close()
 
 
 @command(
     b"CLIENT|PAUSE", arity=-3, group="connection", since="3.0.0", flags=_ADMIN, categories=_CONNECTION,
     complexity="O(1)", needs=Clients,
 )  # fmt: skip
-def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
+def pause(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Pauses all commands, or only writes, for some milliseconds."""
     if len(argv) > 4:
         raise _too_many_arguments(argv)
@@ -252,7 +251,7 @@ def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
     timeout_ms = integer(argv[2], b"ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise CommandError(b"ERR timeout is negative")
-    if timeout_ms > INT64_MAX - call.now_ms:
+    if timeout_ms > INT64_MAX - client.now_ms:
         raise CommandError(b"ERR timeout is out of range")
     clients.pause(PAUSED_BY_CLIENT, clients.clock.steady_after(timeout_ms), all_commands=mode == b"ALL")
     return OK
@@ -262,7 +261,7 @@ def pause(clients: Clients, call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|UNPAUSE", arity=2, group="connection", since="6.2.0", flags=_ADMIN, categories=_CONNECTION,
     complexity="O(N), N: blocked clients", needs=Clients,
 )  # fmt: skip
-def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
+def unpause(clients: Clients, _client: Client, _argv: list[bytes]) -> bytes:
     """Resumes the commands paused by CLIENT PAUSE."""
     clients.unpause(PAUSED_BY_CLIENT)
     return OK
@@ -272,17 +271,17 @@ def unpause(clients: Clients, _call: Call, _argv: list[bytes]) -> bytes:
     b"CLIENT|UNBLOCK", arity=-3, group="connection", since="5.0.0", flags=_ADMIN, categories=_CONNECTION,
     complexity="O(1)", needs=Clients,
 )  # fmt: skip
-def unblock(clients: Clients, _call: Call, argv: list[bytes]) -> bytes:
+def unblock(clients: Clients, _client: Client, argv: list[bytes]) -> bytes:
     """Unblocks a client in a blocking command, with a time-out or an error."""
     if len(argv) > 4:
         raise _too_many_arguments(argv)
     reason = argv[3].upper() if len(argv) == 4 else b"TIMEOUT"
     if reason not in (b"TIMEOUT", b"ERROR"):
         raise CommandError(b"ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-    session = clients.sessions.get(integer(argv[2]))
-    if session is None or session.blocked is None or not session.blocked.may_time_out:
+    client = clients.by_id.get(integer(argv[2]))
+    if client is None or client.blocked is None or not client.blocked.may_time_out:
         return ZERO
-    clients.unblock(session, error(UNBLOCKED) if reason == b"ERROR" else session.blocked.timed_out())
+    clients.unblock(client, error(UNBLOCKED) if reason == b"ERROR" else client.blocked.timed_out())
     return ONE
 
 
@@ -290,7 +289,7 @@ def unblock(clients: Clients, _call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|HELP", arity=2, group="connection", since="5.0.0", flags=LOADING | STALE,
     categories=_CONNECTION, complexity="O(1)",
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply("CLIENT", _HELP)
 

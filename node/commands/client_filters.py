@@ -14,13 +14,13 @@ from typing import NamedTuple
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
+from node.client.client import Client
+from node.client.lines import FLAGS, capabilities, client_flags
 from node.client.registry import Clients
-from node.client.lines import FLAGS, capabilities, session_flags
 from node.config.kinds import INT_MAX
 from node.registry.args import SYNTAX, integer
-from node.client.session import Session
 
-Wanted = Callable[[Session], bool]
+Wanted = Callable[[Client], bool]
 Reader = Callable[["Asked", bytes, bytes], Wanted]
 """Builds a filter from an option's name and value. Raises CommandError."""
 
@@ -39,24 +39,24 @@ NOT_POSITIVE_ID = b"ERR client-id should be greater than 0"
 class Asked(NamedTuple):
     """The context of the request: the caller and the time."""
 
-    caller: Session
+    caller: Client
     acl: Acl
     now_ms: int
 
 
-def session_type(session: Session) -> bytes:
+def client_type(client: Client) -> bytes:
     """normal, replica, pubsub or master, as in CLIENT LIST TYPE."""
-    if session.from_primary:
+    if client.from_primary:
         return b"master"
-    if session.is_replica:
+    if client.is_replica:
         return b"replica"
-    return b"normal" if session.subscriptions is None else b"pubsub"
+    return b"normal" if client.subscriptions is None else b"pubsub"
 
 
 class Chosen(NamedTuple):
     """The clients that a request concerns are the `candidates` for which `fits` is true."""
 
-    candidates: list[Session]
+    candidates: list[Client]
     fits: Wanted
 
 
@@ -83,15 +83,15 @@ def chosen(clients: Clients, asked: Asked, words: list[bytes], *, skip_me: bool,
             wanted[option] = _filter(asked, option, value)
         place += 2
     if b"ID" in ids:
-        candidates = [clients.sessions[number] for number in ids[b"ID"] if number in clients.sessions]
+        candidates = [clients.by_id[number] for number in ids[b"ID"] if number in clients.by_id]
     else:
-        candidates = list(clients.sessions.values())
+        candidates = list(clients.by_id.values())
     left_out = ids.get(b"NOT-ID", {})
 
-    def fits(session: Session) -> bool:
-        if session.id in left_out or (skip_me and session is asked.caller):
+    def fits(client: Client) -> bool:
+        if client.id in left_out or (skip_me and client is asked.caller):
             return False
-        return all(passes(session) for passes in wanted.values())
+        return all(passes(client) for passes in wanted.values())
 
     return Chosen(candidates, fits)
 
@@ -125,28 +125,28 @@ def _filter(asked: Asked, option: bytes, value: bytes) -> Wanted:
     if name == option or name in _WITHOUT_OPPOSITE or name not in _READERS:
         raise CommandError(SYNTAX)
     fits = _READERS[name](asked, option, value)
-    return lambda session: not fits(session)
+    return lambda client: not fits(client)
 
 
 def _type(_asked: Asked, _option: bytes, value: bytes) -> Wanted:
     wanted = _TYPES.get(value.lower())
     if wanted is None:
         raise CommandError(b"ERR Unknown client type '%b'" % value)
-    return lambda session: session_type(session) == wanted
+    return lambda client: client_type(client) == wanted
 
 
 def _user(asked: Asked, _option: bytes, value: bytes) -> Wanted:
     if not asked.acl.has_user(value):
         raise CommandError(b"ERR No such user '%b'" % value)
-    return lambda session: session.authenticated and session.user == value
+    return lambda client: client.authenticated and client.user == value
 
 
-def _at_least_s(asked: Asked, option: bytes, value: bytes, since_ms: Callable[[Session], int]) -> Wanted:
+def _at_least_s(asked: Asked, option: bytes, value: bytes, since_ms: Callable[[Client], int]) -> Wanted:
     name = option.lower()
     least_s = integer(value, b"ERR %b is not an integer or out of range" % name)
     if least_s < 1:
         raise CommandError(b"ERR %b should be greater than 0" % name)
-    return lambda session: (asked.now_ms - since_ms(session)) // 1000 >= least_s
+    return lambda client: (asked.now_ms - since_ms(client)) // 1000 >= least_s
 
 
 def _letters(option: bytes, value: bytes, known: bytes, what: bytes) -> frozenset[int]:
@@ -159,44 +159,44 @@ def _letters(option: bytes, value: bytes, known: bytes, what: bytes) -> frozense
 
 def _flags(_asked: Asked, option: bytes, value: bytes) -> Wanted:
     letters = _letters(option, value, FLAGS, b"flags")
-    return lambda session: letters <= set(session_flags(session))
+    return lambda client: letters <= set(client_flags(client))
 
 
 def _capa(_asked: Asked, option: bytes, value: bytes) -> Wanted:
     letters = _letters(option, value, b"r", b"capa")
-    return lambda session: letters <= set(capabilities(session))
+    return lambda client: letters <= set(capabilities(client))
 
 
 def _db(asked: Asked, option: bytes, value: bytes) -> Wanted:
-    last = len(asked.caller.call.databases) - 1
+    last = len(asked.caller.databases) - 1
     index = integer(value, b"ERR %b is not an integer or out of range" % option)
     if abs(index) > INT_MAX:
         raise CommandError(b"ERR %b is not an integer or out of range" % option)
     if not 0 <= index <= last:
         raise CommandError(b"ERR %b number should be between 0 and %d" % (option, last))
-    return lambda session: session.call.db.index == index
+    return lambda client: client.db.index == index
 
 
 def _ip(_asked: Asked, _option: bytes, value: bytes) -> Wanted:
-    return lambda session: session.address.rpartition(b":")[0].strip(b"[]") == value.strip(b"[]")
+    return lambda client: client.address.rpartition(b":")[0].strip(b"[]") == value.strip(b"[]")
 
 
-def _attribute(of: Callable[[Session], bytes]) -> Reader:
+def _attribute(of: Callable[[Client], bytes]) -> Reader:
     """A filter on a client attribute; a client that has not set it matches no value."""
-    return lambda _asked, _option, value: lambda session: bool(value) and of(session) == value
+    return lambda _asked, _option, value: lambda client: bool(value) and of(client) == value
 
 
 _READERS: dict[bytes, Reader] = {
     b"TYPE": _type,
-    b"ADDR": _attribute(lambda session: session.address),
-    b"LADDR": _attribute(lambda session: session.local_address),
+    b"ADDR": _attribute(lambda client: client.address),
+    b"LADDR": _attribute(lambda client: client.local_address),
     b"USER": _user,
     b"MAXAGE": lambda asked, option, value: _at_least_s(asked, option, value, lambda s: s.created_ms),
-    b"NAME": _attribute(lambda session: session.name),
+    b"NAME": _attribute(lambda client: client.name),
     b"IDLE": lambda asked, option, value: _at_least_s(asked, option, value, lambda s: s.last_seen_ms),
     b"FLAGS": _flags,
-    b"LIB-NAME": _attribute(lambda session: session.lib_name),
-    b"LIB-VER": _attribute(lambda session: session.lib_version),
+    b"LIB-NAME": _attribute(lambda client: client.lib_name),
+    b"LIB-VER": _attribute(lambda client: client.lib_version),
     b"DB": _db,
     b"CAPA": _capa,
     b"IP": _ip,

@@ -8,6 +8,7 @@ from __future__ import annotations
 from gossip.errors import ClusterError
 from gossip.member import Member
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.cluster import views
 from node.cluster.endpoints import Audience, audience
 from node.cluster.routing import copy_error
@@ -19,7 +20,6 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FAST, LOADING, STALE, command, container
 from node.resp.encode import OK, array, bulk, bulks
 from node.resp.encode import integer as number
-from node.client.call import Call
 
 ANY_TIME = LOADING | STALE
 
@@ -67,7 +67,7 @@ _HELP = (
 @command(
     b"CLUSTER|HELP", arity=2, group="cluster", since="5.0.0", flags=ANY_TIME, complexity="O(1)",
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""
     return help_reply("CLUSTER", _HELP)
 
@@ -76,9 +76,9 @@ def help_(_call: Call, _argv: list[bytes]) -> bytes:
     b"CLUSTER|INFO", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME, complexity="O(1)",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def info(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def info(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the state of the cluster and its counters, as this node sees them."""
-    return call.reply.verbatim(_lines(views.info_lines(access.cluster)))
+    return client.reply.verbatim(_lines(views.info_lines(access.cluster)))
 
 
 def _lines(lines: list[str]) -> bytes:
@@ -90,24 +90,23 @@ def _lines(lines: list[str]) -> bytes:
     complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def nodes(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a line for each known node: address, role, epoch and slots."""
     cluster = access.cluster
     cluster.tell_slots()
-    lines = views.node_lines(cluster, cluster.core.state.members.values(), _audience(access, call))
-    return call.reply.verbatim("".join(f"{line}\n" for line in lines).encode())
+    lines = views.node_lines(cluster, cluster.core.state.members.values(), _audience(access, client))
+    return client.reply.verbatim("".join(f"{line}\n" for line in lines).encode())
 
 
-def _audience(access: ClusterAccess, call: Call) -> Audience:
-    session = call.session
-    return audience(access.config, session.address, over_tls=session.over_tls)
+def _audience(access: ClusterAccess, client: Client) -> Audience:
+    return audience(access.config, client.address, over_tls=client.over_tls)
 
 
 @command(
     b"CLUSTER|MYID", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def myid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
+def myid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's ID."""
     return bulk(access.cluster.core.state.me.node_id.encode())
 
@@ -116,7 +115,7 @@ def myid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     b"CLUSTER|MYSHARDID", arity=2, group="cluster", since="7.2.0", flags=ANY_TIME, complexity="O(1)",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def myshardid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
+def myshardid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the ID that this node shares with its primary or its replicas."""
     return bulk(access.cluster.core.state.me.shard_id.encode())
 
@@ -126,17 +125,17 @@ def myshardid(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def slots(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each range of slots with the nodes that serve it."""
     cluster = access.cluster
     _refuse_for_copy(cluster)
-    told = _audience(access, call)
+    told = _audience(access, client)
     entries = []
     shards: dict[str, bytes] = {}  # each shard's nodes, encoded once for all of its ranges
     for first, last, members in views.slot_ranges(cluster, access.host.offset()):
         primary_id = members[0].node_id
         if primary_id not in shards:
-            shards[primary_id] = b"".join(_endpoint(call, views.endpoint(each, told)) for each in members)
+            shards[primary_id] = b"".join(_endpoint(client, views.endpoint(each, told)) for each in members)
         entries.append(b"*%d\r\n:%d\r\n:%d\r\n%b" % (2 + len(members), first, last, shards[primary_id]))
     return array(entries)
 
@@ -147,10 +146,10 @@ def _refuse_for_copy(cluster: Cluster) -> None:
         raise CommandError(copy_error(cluster.core))
 
 
-def _endpoint(call: Call, endpoint: views.Endpoint) -> bytes:
-    host = call.reply.null if endpoint.host is None else bulk(endpoint.host.encode())
+def _endpoint(client: Client, endpoint: views.Endpoint) -> bytes:
+    host = client.reply.null if endpoint.host is None else bulk(endpoint.host.encode())
     metadata = [(bulk(name.encode()), bulk(value.encode())) for name, value in endpoint.metadata]
-    return array([host, number(endpoint.port), bulk(endpoint.node_id.encode()), call.reply.map(metadata)])
+    return array([host, number(endpoint.port), bulk(endpoint.node_id.encode()), client.reply.map(metadata)])
 
 
 @command(
@@ -158,24 +157,24 @@ def _endpoint(call: Call, endpoint: views.Endpoint) -> bytes:
     complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def shards(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each shard with its slots and its nodes."""
     _refuse_for_copy(access.cluster)
     entries = []
     for members in views.shards(access.cluster):
         ranges = [number(bound) for pair in members[0].slots.ranges() for bound in pair]
-        described = [_shard_node(access, call, member) for member in members]
+        described = [_shard_node(access, client, member) for member in members]
         shard = [
             (bulk(b"slots"), array(ranges)),
             (bulk(b"nodes"), array(described)),
             (bulk(b"id"), bulk(members[0].shard_id.encode())),
         ]
-        entries.append(call.reply.map(shard))
+        entries.append(client.reply.map(shard))
     return array(entries)
 
 
-def _shard_node(access: ClusterAccess, call: Call, member: Member) -> bytes:
-    told = _audience(access, call)
+def _shard_node(access: ClusterAccess, client: Client, member: Member) -> bytes:
+    told = _audience(access, client)
     host = told.host(member)
     plain_port, tls_port = told.ports(member)
     facts: list[tuple[bytes, bytes]] = [(b"id", bulk(member.node_id.encode()))]
@@ -185,7 +184,7 @@ def _shard_node(access: ClusterAccess, call: Call, member: Member) -> bytes:
         facts.append((b"tls-port", number(tls_port)))
     facts += [
         (b"ip", bulk(told.ip(member).encode())),
-        (b"endpoint", call.reply.null if host is None else bulk(host.encode())),
+        (b"endpoint", client.reply.null if host is None else bulk(host.encode())),
     ]
     if member.hostname:
         facts.append((b"hostname", bulk(member.hostname.encode())))
@@ -197,7 +196,7 @@ def _shard_node(access: ClusterAccess, call: Call, member: Member) -> bytes:
     ]
     if member.availability_zone:
         facts.append((b"availability-zone", bulk(member.availability_zone.encode())))
-    return call.reply.map([(bulk(name), value) for name, value in facts])
+    return client.reply.map([(bulk(name), value) for name, value in facts])
 
 
 @command(
@@ -205,7 +204,7 @@ def _shard_node(access: ClusterAccess, call: Call, member: Member) -> bytes:
     complexity="O(N), N: nodes",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def links(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def links(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's connections on the bus, with their buffers."""
     entries = []
     for link in views.links(access.cluster):
@@ -217,7 +216,7 @@ def links(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
             (b"send-buffer-allocated", number(link.send_buffer_bytes)),
             (b"send-buffer-used", number(link.send_buffer_bytes)),
         ]
-        entries.append(call.reply.map([(bulk(name), value) for name, value in facts]))
+        entries.append(client.reply.map([(bulk(name), value) for name, value in facts]))
     return array(entries)
 
 
@@ -225,7 +224,7 @@ def links(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
     b"CLUSTER|KEYSLOT", arity=3, group="cluster", since="3.0.0", flags=LOADING | STALE,
     complexity="O(N), N: bytes of the key", needs=ClusterAccess,
 )  # fmt: skip
-def keyslot(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def keyslot(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the slot that a key belongs to."""
     access.require()
     return number(key_slot(argv[2]))
@@ -235,13 +234,13 @@ def keyslot(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|COUNTKEYSINSLOT", arity=3, group="cluster", since="3.0.0", flags=STALE, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def countkeysinslot(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def countkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Returns the number of keys in a hash slot, of the selected database."""
     access.require()
     slot = integer(argv[2])
     if not views.valid_slot(slot):
         raise CommandError(b"ERR Invalid slot")
-    return number(call.db.slot_count(slot))
+    return number(client.db.slot_count(slot))
 
 
 @command(
@@ -249,22 +248,22 @@ def countkeysinslot(access: ClusterAccess, call: Call, argv: list[bytes]) -> byt
     complexity="O(N), N: keys returned",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def getkeysinslot(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Returns the key names in a hash slot, of the selected database."""
     access.require()
     slot, limit = integer(argv[2]), integer(argv[3])
     if not views.valid_slot(slot) or limit < 0:
         raise CommandError(b"ERR Invalid slot or number of keys")
-    return bulks(call.db.slot_keys(slot, limit))
+    return bulks(client.db.slot_keys(slot, limit))
 
 
-def _replicas(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def _replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     cluster = access.cluster
     try:
         members = cluster.core.replicas(argv[2].decode("latin-1"))
     except ClusterError as refused:
         raise CommandError(f"{refused.code} {refused}".encode()) from None
-    return bulks(line.encode() for line in views.node_lines(cluster, members, _audience(access, call)))
+    return bulks(line.encode() for line in views.node_lines(cluster, members, _audience(access, client)))
 
 
 @command(
@@ -272,9 +271,9 @@ def _replicas(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: replicas",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def replicas(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Returns the lines of CLUSTER NODES for the replicas of a primary."""
-    return _replicas(access, call, argv)
+    return _replicas(access, client, argv)
 
 
 @command(
@@ -283,9 +282,9 @@ def replicas(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     tips=["nondeterministic_output"], needs=ClusterAccess,
     deprecated_since="5.0.0", replaced_by="`CLUSTER REPLICAS`",
 )  # fmt: skip
-def slaves(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def slaves(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Returns the lines of CLUSTER NODES for the replicas of a primary."""
-    return _replicas(access, call, argv)
+    return _replicas(access, client, argv)
 
 
 @command(
@@ -293,7 +292,7 @@ def slaves(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: reports",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def count_failure_reports(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def count_failure_reports(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many primaries have recently reported a node as failing."""
     node_id = argv[2].decode("latin-1")
     return number(access.cluster.order(lambda core, now_ms: core.count_failure_reports(node_id, now_ms)))
@@ -303,11 +302,11 @@ def count_failure_reports(access: ClusterAccess, _call: Call, argv: list[bytes])
     b"READONLY", arity=1, group="cluster", since="3.0.0", flags=ANY_TIME | FAST, complexity="O(1)",
     categories=["connection"], needs=ClusterAccess,
 )  # fmt: skip
-def readonly(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def readonly(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lets this client read from a replica instead of being redirected."""
-    if not _stands_alone(access, call):
-        call.served = access.cluster.router.served_readonly
-    call.session.readonly = True
+    if not _stands_alone(access, client):
+        client.served = access.cluster.router.served_readonly
+    client.readonly = True
     return OK
 
 
@@ -315,26 +314,25 @@ def readonly(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
     b"READWRITE", arity=1, group="cluster", since="3.0.0", flags=ANY_TIME | FAST, complexity="O(1)",
     categories=["connection"], needs=ClusterAccess,
 )  # fmt: skip
-def readwrite(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def readwrite(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Enables read-write queries for a connection to a Redis Cluster replica node."""
-    if not _stands_alone(access, call):
-        call.served = access.cluster.router.served
-    call.session.readonly = False
+    if not _stands_alone(access, client):
+        client.served = access.cluster.router.served
+    client.readonly = False
     return OK
 
 
-def _stands_alone(access: ClusterAccess, call: Call) -> bool:
+def _stands_alone(access: ClusterAccess, client: Client) -> bool:
     """Outside a cluster, a replica also offers reads to a client that accepts redirects (Valkey 8)."""
-    return access.installed is None and call.session.follows_redirects
+    return access.installed is None and client.follows_redirects
 
 
 @command(
     b"ASKING", arity=1, group="cluster", since="3.0.0", flags=FAST, complexity="O(1)",
     categories=["connection"], needs=ClusterAccess,
 )  # fmt: skip
-def asking(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def asking(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lets the next request use a slot that this node is still importing."""
     access.require()
-    call.session.asking = True
-    call.session.update_guard()
+    client.asking = True
     return OK

@@ -10,13 +10,13 @@ from gossip.admin import FailoverMode
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.table import CLUSTER_LAST_BACKUP
 from node.observe.log import Log
 from node.registry.args import SYNTAX, integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, simple
-from node.client.call import Call
 
 ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 BUS_PORT_OFFSET = 10_000
@@ -59,7 +59,7 @@ def read_ranges(argv: list[bytes], start: int) -> list[int]:
     b"CLUSTER|MEET", arity=-4, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def meet(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def meet(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Introduces this node to the one at an address."""
     cluster = access.cluster
     if len(argv) > 5:
@@ -81,7 +81,7 @@ def meet(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|FORGET", arity=3, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def forget(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def forget(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget another node, and ignore it for a while."""
     access.cluster.order(lambda core, now_ms: core.forget(node_argument(argv[2]), now_ms))
     return OK
@@ -91,7 +91,7 @@ def forget(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|REPLICATE", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def replicate(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def replicate(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node a replica of a primary, or with NO ONE an empty primary."""
     cluster = access.cluster
     if len(argv) == 3:
@@ -109,14 +109,14 @@ def replicate(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|FAILOVER", arity=-2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=(ClusterAccess, Log),
 )  # fmt: skip
-def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> bytes:
+def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes]) -> bytes:
     """Lets this replica take the place of its primary."""
     cluster = access.cluster
     mode = FailoverMode.NORMAL
     words = argv[2:]
     if words and words[0].upper() in (b"FORCE", b"TAKEOVER"):
         mode = FailoverMode(words.pop(0).upper().decode())
-    if call.session.from_primary and len(words) == 2 and words[0].upper() == b"REPLICAID":
+    if client.from_primary and len(words) == 2 and words[0].upper() == b"REPLICAID":
         # The primary is shutting down and names the replica that takes over: see Replication.hand_over.
         if words.pop().decode("latin-1") != cluster.core.state.me.node_id:
             return OK
@@ -126,7 +126,7 @@ def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> 
     try:
         cluster.order(lambda core, now_ms: core.failover(mode, now_ms))
     except CommandError as refused:
-        if not call.session.from_primary:
+        if not client.from_primary:
             raise
         log.warning(
             f"Cannot start the fail-over that the primary requested: {refused.text.decode()}"
@@ -139,7 +139,7 @@ def failover(access: ClusterAccess, log: Log, call: Call, argv: list[bytes]) -> 
     complexity="O(N), N: nodes",
     needs=ClusterAccess,
 )  # fmt: skip
-def reset(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def reset(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget its cluster, and with HARD its ID and epochs."""
     cluster = access.cluster
     wanted = argv[2].upper() if len(argv) > 2 else b"SOFT"
@@ -154,7 +154,7 @@ def reset(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|ADDSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
     complexity="O(N), N: slots", needs=ClusterAccess,
 )  # fmt: skip
-def addslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def addslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node the owner of slots that have none."""
     access.require()
     slots = [slot_argument(text) for text in argv[2:]]
@@ -166,7 +166,7 @@ def addslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|ADDSLOTSRANGE", arity=-4, group="cluster", since="7.0.0", flags=ADMINISTRATION,
     complexity=_BY_RANGE, needs=ClusterAccess,
 )  # fmt: skip
-def addslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def addslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node the owner of ranges of slots that have none."""
     access.require()
     slots = _ranges(argv)
@@ -178,7 +178,7 @@ def addslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> byte
     b"CLUSTER|DELSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
     complexity="O(N), N: slots", needs=ClusterAccess,
 )  # fmt: skip
-def delslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def delslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget who owns some slots."""
     access.require()
     slots = [slot_argument(text) for text in argv[2:]]
@@ -190,7 +190,7 @@ def delslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
     b"CLUSTER|DELSLOTSRANGE", arity=-4, group="cluster", since="7.0.0", flags=ADMINISTRATION,
     complexity=_BY_RANGE, needs=ClusterAccess,
 )  # fmt: skip
-def delslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def delslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget who owns ranges of slots."""
     access.require()
     slots = _ranges(argv)
@@ -202,7 +202,7 @@ def delslotsrange(access: ClusterAccess, _call: Call, argv: list[bytes]) -> byte
     b"CLUSTER|FLUSHSLOTS", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def flushslots(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
+def flushslots(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives up all slots of this node, which must have no keys."""
     access.cluster.order(lambda core, now_ms: core.flush_slots(now_ms))
     return OK
@@ -212,7 +212,7 @@ def flushslots(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     b"CLUSTER|BUMPEPOCH", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def bumpepoch(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
+def bumpepoch(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives this node the highest config epoch, without asking the others."""
     bumped, epoch = access.cluster.order(lambda core, now_ms: core.bump_epoch(now_ms))
     return simple(b"%b %d" % (b"BUMPED" if bumped else b"STILL", epoch))
@@ -222,7 +222,7 @@ def bumpepoch(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
     b"CLUSTER|SET-CONFIG-EPOCH", arity=3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
     complexity="O(1)", needs=ClusterAccess,
 )  # fmt: skip
-def set_config_epoch(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def set_config_epoch(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Gives a node that knows no others its first config epoch."""
     cluster = access.cluster
     epoch = integer(argv[2])
@@ -234,7 +234,7 @@ def set_config_epoch(access: ClusterAccess, _call: Call, argv: list[bytes]) -> b
     b"CLUSTER|SAVECONFIG", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=ClusterAccess,
 )  # fmt: skip
-def saveconfig(access: ClusterAccess, _call: Call, _argv: list[bytes]) -> bytes:
+def saveconfig(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes nodes.conf now."""
     access.cluster.order(lambda core, now_ms: core.save_config(now_ms))
     return OK

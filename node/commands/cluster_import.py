@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import ADMINISTRATION, read_ranges
 from node.registry.spec import command
 from node.resp.encode import array, bulk, integer
-from node.client.call import Call
 from node.slot_migration.status import fields
 
 _UNKNOWN = b"ERR unknown argument"
@@ -32,7 +32,7 @@ def read_slots(argv: list[bytes], start: int) -> SlotSet:
     b"CLUSTER|MIGRATION", arity=-4, group="cluster", since="8.4.0", flags=ADMINISTRATION,
     complexity="O(N), N: slots", needs=ClusterAccess,
 )  # fmt: skip
-def migration(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def migration(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Imports slots with their keys from their owner, or reports on or cancels an import."""
     migrations = access.migrations
     what = argv[2].upper()
@@ -53,7 +53,7 @@ def migration(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
                 (bulk(field.encode()), integer(value) if isinstance(value, int) else bulk(value.encode()))
                 for field, value in fields(job)
             ]
-            told.append(call.reply.map(pairs))
+            told.append(client.reply.map(pairs))
     return array(told)
 
 

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_import import read_slots
 from node.registry.args import SYNTAX
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, command
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import Session
 from node.slot_migration.orders import source_of
 from node.slot_migration.ownership import check_can_start
 from node.slot_migration.protocol import NAME_BYTES, read_ranges
@@ -27,7 +26,7 @@ _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
     complexity="O(N), N: slots",
     needs=ClusterAccess,
 )  # fmt: skip
-def migrateslots(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def migrateslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Moves slots with their keys to other nodes, each set of slots atomically."""
     migrations = access.migrations
     check_can_start(access.cluster)
@@ -77,7 +76,7 @@ def _target(access: ClusterAccess, name: bytes) -> str:
     b"CLUSTER|GETSLOTMIGRATIONS", arity=2, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
     complexity="O(N), N: migrations", needs=ClusterAccess,
 )  # fmt: skip
-def getslotmigrations(access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def getslotmigrations(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lists ongoing and recent slot migrations from and to this node."""
     told = []
     for job in access.migrations.jobs:
@@ -85,7 +84,7 @@ def getslotmigrations(access: ClusterAccess, call: Call, _argv: list[bytes]) -> 
             (bulk(name.encode()), number(value) if isinstance(value, int) else bulk(value.encode()))
             for name, value in job.fields()
         ]
-        told.append(call.reply.map(pairs))
+        told.append(client.reply.map(pairs))
     return array(told)
 
 
@@ -94,7 +93,7 @@ def getslotmigrations(access: ClusterAccess, call: Call, _argv: list[bytes]) -> 
     complexity="O(N), N: migrations",
     needs=ClusterAccess,
 )  # fmt: skip
-def cancelslotmigrations(access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def cancelslotmigrations(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Ends all migrations of slots away from this node."""
     if len(argv) > 3 or (len(argv) == 3 and argv[2].upper() != b"ALL"):
         raise CommandError(SYNTAX)
@@ -106,23 +105,23 @@ def cancelslotmigrations(access: ClusterAccess, _call: Call, argv: list[bytes]) 
     b"CLUSTER|SYNCSLOTS", arity=-3, group="cluster", since="8.4.0", flags=_ADMINISTRATION,
     complexity="Depends on the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def syncslots(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
+def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """An internal command that nodes use during slot migration."""
     migrations, word = access.migrations, argv[2].upper()
-    if word in _OF_REDIS and not call.session.from_primary:
-        return _of_redis(access, call.session, argv)
+    if word in _OF_REDIS and not client.from_primary:
+        return _of_redis(access, client, argv)
     if word == b"ESTABLISH":
-        if call.session.from_primary:
-            migrations.tracking.establish(call.session, argv)
+        if client.from_primary:
+            migrations.tracking.establish(client, argv)
         else:
-            migrations.establish(call.session, argv)
+            migrations.establish(client, argv)
         return OK
     if word == b"FINISH":
-        migrations.tracking.finish(call.session, argv)
+        migrations.tracking.finish(client, argv)
         return OK
-    if call.session.from_primary:
+    if client.from_primary:
         if word == b"CONF" and len(argv) == 5 and argv[3].upper() == b"ASM-TASK":
-            migrations.tracking.follow(call.session)
+            migrations.tracking.follow(client)
             migrations.tracking.task(argv)
         return OK
     if word in _ON_A_LINK:
@@ -130,7 +129,7 @@ def syncslots(access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
     raise CommandError(SYNTAX)
 
 
-def _of_redis(access: ClusterAccess, session: Session, argv: list[bytes]) -> bytes:
+def _of_redis(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Handles the subcommands sent by a node that pulls slots from us: see `node.slot_migration.pulled`."""
     source, word = access.migrations.source, argv[2].upper()
     if word == b"CONF":
@@ -138,19 +137,19 @@ def _of_redis(access: ClusterAccess, session: Session, argv: list[bytes]) -> byt
             raise CommandError(b"ERR wrong number of arguments for 'cluster|syncslots' command")
         for option, value in zip(argv[3::2], argv[4::2], strict=True):
             if option.upper() == b"NODE-ID":
-                source.introduce(session, value)
+                source.introduce(client, value)
             elif option.upper() != b"CAPA":
                 raise CommandError(b"ERR Unknown option %b" % option)
         return OK
     if word == b"RDBCHANNEL" and len(argv) == 4:
-        source.add_channel(session, argv[3])
+        source.add_channel(client, argv[3])
         return simple(b"SLOTSSNAPSHOT")
     if word != b"SYNC" or len(argv) < 6 or len(argv) % 2:
         raise CommandError(SYNTAX)
     slots = read_slots(argv, 4)
     if not source_of(access.cluster, slots).myself:
         raise CommandError(b"ERR This node is not the owner of the slots")
-    source.give(session, argv[3], slots)
+    source.give(client, argv[3], slots)
     return simple(b"RDBCHANNELSYNCSLOTS")
 
 

@@ -26,6 +26,8 @@ from typing import NamedTuple
 from gossip.admin import SlotAction
 from gossip.core import Core
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import node_argument, slot_argument
@@ -33,9 +35,7 @@ from node.commands.waiting import deadline_ms
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, command
 from node.replication.replicas import Replica
 from node.replication.service import Replication
-from node.resp.encode import OK
-from node.client.call import Call
-from node.client.session import Block, Session
+from node.resp.encode import OK, bulks
 
 _ACTIONS = {action.value.encode(): action for action in SlotAction}
 _BAD_ACTION = b"ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
@@ -51,25 +51,25 @@ def setslot(
     access: ClusterAccess,
     replication: Replication,
     clients: Clients,
-    call: Call,
+    client: Client,
     argv: list[bytes],
 ) -> bytes | Block:
     """Starts, completes or abandons the migration of a slot."""
-    session, cluster = call.session, access.cluster
+    client, cluster = client, access.cluster
     slot = slot_argument(argv[2])
     access.migrations.refuse_if_moving(slot)
-    order = _order(call, argv)
+    order = _order(client, argv)
     action, node_id = order.action, order.node_id
     if action is SlotAction.IMPORTING:
         access.migrations.refuse_to_import(slot)
-    told = session.from_primary
-    informed = [] if told or session.deny_blocking else _informed(replication)
+    told = client.from_primary
+    informed = [] if told or client.in_unit else _informed(replication)
     if informed and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
 
     def tell_replicas() -> None:
         replication.primary.flush()
-        replication.stream.feed(call.db.index, argv[: 4 if action is SlotAction.STABLE else 5])
+        replication.stream.feed(client.db.index, bulks(argv[: 4 if action is SlotAction.STABLE else 5]))
         # Orders in quick succession are sent together, at the latest when the core applies their effects.
         replication.primary.flush(with_next=not (order.waits or cluster.core.slots_concluded))
 
@@ -88,7 +88,7 @@ def setslot(
 
     cluster.order(lambda core, _now_ms: core.check_set_slot(slot, action, node_id))
     tell_replicas()
-    then = partial(_answer, clients, session, go_on)
+    then = partial(_answer, clients, client, go_on)
     forget = replication.when_acknowledged(replication.stream.offset, len(informed), then)
     return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS, forget)
 
@@ -105,7 +105,7 @@ class _Order(NamedTuple):
     deadline_ms: int | None
 
 
-def _order(call: Call, argv: list[bytes]) -> _Order:
+def _order(client: Client, argv: list[bytes]) -> _Order:
     """Raises CommandError."""
     action = _ACTIONS.get(argv[3].upper())
     if action is None:
@@ -118,7 +118,7 @@ def _order(call: Call, argv: list[bytes]) -> _Order:
         return _Order(action, node_id, False, None)
     if argv[end].upper() != b"TIMEOUT":
         raise CommandError(_BAD_ACTION)
-    return _Order(action, node_id, True, deadline_ms(call, argv[end + 1]))
+    return _Order(action, node_id, True, deadline_ms(client, argv[end + 1]))
 
 
 def _informed(replication: Replication) -> list[Replica]:
@@ -127,11 +127,11 @@ def _informed(replication: Replication) -> list[Replica]:
     return online if all(replica.knows_setslot for replica in online) else []
 
 
-def _answer(clients: Clients, session: Session, carry_out: Callable[[], None], _count: int) -> None:
+def _answer(clients: Clients, client: Client, carry_out: Callable[[], None], _count: int) -> None:
     """Applies the order and replies, once all replicas have acknowledged it."""
     try:
         carry_out()
     except CommandError as refused:
-        clients.unblock(session, refused.reply)
+        clients.unblock(client, refused.reply)
         return
-    clients.unblock(session, OK)
+    clients.unblock(client, OK)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import read_ranges, slot_argument
 from node.commands.server import flushes_later
@@ -18,18 +19,19 @@ from node.keyspace.disposal import Disposal
 from node.registry.args import integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, command
 from node.resp.encode import OK
-from node.client.call import Call
 
 KEYS_PER_DEL = 128
 
 
-def _drop(call: Call, database: Database, slot: int, event: bytes, disposal: Disposal | None) -> list[bytes]:
+def _drop(
+    client: Client, database: Database, slot: int, event: bytes, disposal: Disposal | None
+) -> list[bytes]:
     """Removes the keys of a slot, and returns them; `disposal` frees their values later."""
     partition = database.lift_slot(slot)
     if partition is None:
         return []
     keys = list(partition)
-    call.changes.log += [(EventClass.GENERIC, event, key, database.index) for key in keys]
+    client.changes.log += [(EventClass.GENERIC, event, key, database.index) for key in keys]
     if disposal is not None:
         disposal.take([partition])
     return keys
@@ -40,7 +42,7 @@ def _drop(call: Call, database: Database, slot: int, event: bytes, disposal: Dis
     categories=("keyspace",), complexity="O(N), N: keys in the slot", needs=(ClusterAccess, Disposal, Config),
 )  # fmt: skip
 def flushslot(
-    access: ClusterAccess, disposal: Disposal, config: Config, call: Call, argv: list[bytes]
+    access: ClusterAccess, disposal: Disposal, config: Config, client: Client, argv: list[bytes]
 ) -> bytes:
     """Removes all keys of a slot from this node."""
     access.require()
@@ -51,12 +53,12 @@ def flushslot(
     slot = slot_argument(argv[2])
     later = flushes_later(config, argv[3:])
     told: list[Told] = []
-    for database in call.databases:
-        keys = _drop(call, database, slot, b"del", disposal if later else None)
+    for database in client.databases:
+        keys = _drop(client, database, slot, b"del", disposal if later else None)
         batches = (keys[at : at + KEYS_PER_DEL] for at in range(0, len(keys), KEYS_PER_DEL))
         told += [(database.index, [b"DEL", *batch]) for batch in batches]
     if told:
-        call.changes.rewritten = told
+        client.changes.rewritten = told
     return OK
 
 
@@ -64,7 +66,7 @@ def flushslot(
     b"TRIMSLOTS", arity=-5, group="server", since="8.4.0", flags=WRITE, categories=("keyspace", "dangerous"),
     complexity="O(N), N: keys in the slots", needs=(ClusterAccess, Disposal),
 )  # fmt: skip
-def trimslots(access: ClusterAccess, disposal: Disposal, call: Call, argv: list[bytes]) -> bytes:
+def trimslots(access: ClusterAccess, disposal: Disposal, client: Client, argv: list[bytes]) -> bytes:
     """Removes leftover keys in slots that other nodes own."""
     access.require()
     if argv[1].upper() != b"RANGES":
@@ -73,12 +75,12 @@ def trimslots(access: ClusterAccess, disposal: Disposal, call: Call, argv: list[
     if not 1 <= count <= SLOT_COUNT or len(argv) != 3 + 2 * count:
         raise CommandError(b"ERR invalid number of ranges")
     slots = read_ranges(argv, 3)
-    if not call.session.from_primary and not access.is_loading():
+    if not client.from_primary and not access.is_loading():
         own = access.cluster.core.state.me.slots
         for slot in slots:
             if slot in own:
                 raise CommandError(b"ERR the slot %d is served by this node" % slot)
-    for database in call.databases:
+    for database in client.databases:
         for slot in slots if database.count else ():
-            _drop(call, database, slot, b"", disposal)
+            _drop(client, database, slot, b"", disposal)
     return OK

@@ -13,16 +13,16 @@ from collections.abc import Iterator
 
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import slot_argument
-from node.observe.slot_stats import Report
 from node.engine.keyspace.slots import Slots
 from node.observe.slot_counters import SlotCounters
+from node.observe.slot_stats import Report
 from node.registry.args import SYNTAX, bounded
 from node.registry.spec import LOADING, STALE, command
-from node.client.call import Call
-from node.client.session import Block
 
 MAX_LIMIT = 16384
 SLOTS_AT_ONCE = 64
@@ -38,7 +38,7 @@ SAMPLED_KEYS_ALL = 16384
     needs=(ClusterAccess, SlotCounters, LongReplies),
 )  # fmt: skip
 def slot_stats(
-    access: ClusterAccess, counters: SlotCounters, replies: LongReplies, call: Call, argv: list[bytes]
+    access: ClusterAccess, counters: SlotCounters, replies: LongReplies, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Returns an array of slot usage statistics for slots assigned to the current node."""
     mine = access.cluster.core.state.my_primary
@@ -62,23 +62,23 @@ def slot_stats(
     count = len(slots)
     rows = min(count, limit)
     samples = _samples(count if metric == "memory-bytes" else rows)
-    report = Report(totals, count, samples, call.reply.version == 3, metric, descending)
+    report = Report(totals, count, samples, client.reply.version == 3, metric, descending)
 
     def pieces() -> Iterator[bytes]:
         yield b"*%d\r\n" % rows
         bitmap = slots.bitmap()
         step = SLOTS_AT_ONCE if metric == "memory-bytes" else 16 * SLOTS_AT_ONCE  # others cost less
         for start in range(first, last + 1, step):
-            report.add(_filled(call), bitmap, start, min(start + step, last + 1))
+            report.add(_filled(client), bitmap, start, min(start + step, last + 1))
             yield b""
         for done in range(0, rows, SLOTS_AT_ONCE):
-            yield report.rows(_filled(call), min(SLOTS_AT_ONCE, rows - done))
+            yield report.rows(_filled(client), min(SLOTS_AT_ONCE, rows - done))
 
-    return b"".join(pieces()) if count <= SLOTS_AT_ONCE else replies.answer(call.session, pieces())
+    return b"".join(pieces()) if count <= SLOTS_AT_ONCE else replies.answer(client, pieces())
 
 
-def _filled(call: Call) -> list[Slots]:
-    return [database.slots for database in call.databases if database.count]
+def _filled(client: Client) -> list[Slots]:
+    return [database.slots for database in client.databases if database.count]
 
 
 def _order(argv: list[bytes]) -> tuple[int, bool]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.observe.commandlog import CallLog, CommandLog, LoggedCall
 from node.registry.args import within
@@ -11,8 +13,6 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, STALE, command, container
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import Block
 
 _FLAGS = ADMIN | LOADING | STALE
 _ALL_NODES = "request_policy:all_nodes"
@@ -34,14 +34,14 @@ container(
     b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=(CommandLog, LongReplies),
     complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
 )  # fmt: skip
-def get(logs: CommandLog, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def get(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of the slow log."""
     if len(argv) > 3:
         raise CommandError(
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try SLOWLOG HELP." % argv[1][:128]
         )
     count = within(argv[2], -1, INT64_MAX, _COUNT_RANGE) if len(argv) == 3 else _DEFAULT_COUNT
-    return replies.array(call.session, logs.slow.latest(count), _entry)
+    return replies.array(client, logs.slow.latest(count), _entry)
 
 
 def _entry(entry: LoggedCall) -> bytes:
@@ -53,7 +53,7 @@ def _entry(entry: LoggedCall) -> bytes:
     b"SLOWLOG|LEN", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
 )  # fmt: skip
-def len_(logs: CommandLog, _call: Call, _argv: list[bytes]) -> bytes:
+def len_(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns how many slow requests the log holds."""
     return number(len(logs.slow))
 
@@ -63,7 +63,7 @@ def len_(logs: CommandLog, _call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: entries",
     tips=(_ALL_NODES, "response_policy:all_succeeded"),
 )  # fmt: skip
-def reset(logs: CommandLog, _call: Call, _argv: list[bytes]) -> bytes:
+def reset(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
     """Clears the slow log."""
     logs.slow.reset()
     return OK
@@ -72,7 +72,7 @@ def reset(logs: CommandLog, _call: Call, _argv: list[bytes]) -> bytes:
 @command(
     b"SLOWLOG|HELP", arity=2, group="server", since="6.2.0", flags=LOADING | STALE, complexity="O(1)"
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "SLOWLOG",
@@ -102,17 +102,17 @@ def _log(logs: CommandLog, name: bytes) -> CallLog:
     b"COMMANDLOG|GET", arity=4, group="server", since="8.1.0", flags=_FLAGS, needs=(CommandLog, LongReplies),
     complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
 )  # fmt: skip
-def get_of(logs: CommandLog, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def get_of(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of one of the logs."""
     count = within(argv[2], -1, INT64_MAX, _COUNT_RANGE)
-    return replies.array(call.session, _log(logs, argv[3]).latest(count), _entry)
+    return replies.array(client, _log(logs, argv[3]).latest(count), _entry)
 
 
 @command(
     b"COMMANDLOG|LEN", arity=3, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
 )  # fmt: skip
-def len_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
+def len_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the number of entries in one of the logs."""
     return number(len(_log(logs, argv[2])))
 
@@ -122,7 +122,7 @@ def len_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: entries",
     tips=(_ALL_NODES, "response_policy:all_succeeded"),
 )  # fmt: skip
-def reset_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
+def reset_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
     """Clears one of the logs."""
     _log(logs, argv[2]).reset()
     return OK
@@ -131,7 +131,7 @@ def reset_of(logs: CommandLog, _call: Call, argv: list[bytes]) -> bytes:
 @command(
     b"COMMANDLOG|HELP", arity=2, group="server", since="8.1.0", flags=LOADING | STALE, complexity="O(1)"
 )  # fmt: skip
-def help_of(_call: Call, _argv: list[bytes]) -> bytes:
+def help_of(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "COMMANDLOG",

@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.registry.args import SYNTAX
+from node.registry.command import Command
 from node.registry.docs import command_info, docs_pieces, in_category, info_pieces, key_flags
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag
-from node.registry.registry import Command, Table
+from node.registry.registry import Table
 from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
-from node.client.call import Call
-from node.client.session import Block
 from node.values.glob import compile_glob
 
 _FLAGS = LOADING | STALE
@@ -27,24 +28,24 @@ _UNORDERED = ("nondeterministic_output_order",)
     b"COMMAND", arity=-1, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands", tips=_UNORDERED, needs=(Table, LongReplies),
 )  # fmt: skip
-def command_(table: Table, replies: LongReplies, call: Call, _argv: list[bytes]) -> bytes | Block:
+def command_(table: Table, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Describes all commands."""
-    return _of_all(table, replies, call, info_pieces)
+    return _of_all(table, replies, client, info_pieces)
 
 
 def _of_all(
     table: Table,
     replies: LongReplies,
-    call: Call,
+    client: Client,
     describe: Callable[[list[Command], Encoder], Iterator[bytes]],
 ) -> bytes | Block:
     """Cached, because cluster clients send COMMAND when they connect, and redis-cli sends COMMAND DOCS."""
-    kept, name = table.descriptions, (describe, call.reply.version)
+    kept, name = table.descriptions, (describe, client.reply.version)
     if name in kept:
         return kept[name]
-    pieces = describe(list(table.commands.values()), call.reply)
+    pieces = describe(list(table.commands.values()), client.reply)
     return replies.answer(
-        call.session, pieces, lambda chunks: [kept.setdefault(name, b"".join(chunks))], (id(kept), name)
+        client, pieces, lambda chunks: [kept.setdefault(name, b"".join(chunks))], (id(kept), name)
     )
 
 
@@ -52,7 +53,7 @@ def _of_all(
     b"COMMAND|COUNT", arity=2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)", needs=Table,
 )  # fmt: skip
-def count(table: Table, _call: Call, _argv: list[bytes]) -> bytes:
+def count(table: Table, _client: Client, _argv: list[bytes]) -> bytes:
     """Counts the commands."""
     return integer(len(table.commands))
 
@@ -61,31 +62,33 @@ def count(table: Table, _call: Call, _argv: list[bytes]) -> bytes:
     b"COMMAND|INFO", arity=-2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
 )  # fmt: skip
-def info(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def info(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Describes the named commands, or all."""
     if len(argv) == 2:
-        return command_(table, replies, call, argv)
+        return command_(table, replies, client, argv)
     found = (table.find(name) for name in argv[2:])
-    return array([command_info(each, call.reply) if each is not None else call.reply.null for each in found])
+    return array(
+        [command_info(each, client.reply) if each is not None else client.reply.null for each in found]
+    )
 
 
 @command(
     b"COMMAND|DOCS", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
 )  # fmt: skip
-def docs(table: Table, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def docs(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
     if len(argv) == 2:
-        return _of_all(table, replies, call, docs_pieces)
+        return _of_all(table, replies, client, docs_pieces)
     found = [each for name in argv[2:] if (each := table.find(name)) is not None]
-    return b"".join(docs_pieces(found, call.reply))
+    return b"".join(docs_pieces(found, client.reply))
 
 
 @command(
     b"COMMAND|LIST", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
 )  # fmt: skip
-def list_(table: Table, _call: Call, argv: list[bytes]) -> bytes:
+def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     """Lists the names of all commands, or of those that match a filter."""
     if len(argv) == 2:
         return bulks(each.title for each in table.walk())
@@ -107,7 +110,7 @@ def list_(table: Table, _call: Call, argv: list[bytes]) -> bytes:
     b"COMMAND|GETKEYS", arity=-3, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: arguments", needs=Table,
 )  # fmt: skip
-def getkeys(table: Table, _call: Call, argv: list[bytes]) -> bytes:
+def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request."""
     return bulks(key for key, _ in _keys(table, argv[2:]))
 
@@ -117,9 +120,11 @@ def getkeys(table: Table, _call: Call, argv: list[bytes]) -> bytes:
     categories=_CONNECTION, needs=Table,
     complexity="O(N), N: arguments",
 )  # fmt: skip
-def getkeysandflags(table: Table, call: Call, argv: list[bytes]) -> bytes:
+def getkeysandflags(table: Table, client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request, with flags for how each is accessed."""
-    return array([array([bulk(key), key_flags(flags, call.reply)]) for key, flags in _keys(table, argv[2:])])
+    return array(
+        [array([bulk(key), key_flags(flags, client.reply)]) for key, flags in _keys(table, argv[2:])]
+    )
 
 
 def _keys(table: Table, request: list[bytes]) -> list[tuple[bytes, KeyFlag]]:
@@ -154,7 +159,7 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
     b"COMMAND|HELP", arity=2, group="server", since="5.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "COMMAND",

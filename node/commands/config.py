@@ -5,6 +5,9 @@ from __future__ import annotations
 from itertools import chain
 
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
+from node.client.locality import may_use
 from node.client.long_replies import LongReplies
 from node.config.config import Config
 from node.config.table import ENABLE_PROTECTED_CONFIGS
@@ -18,9 +21,6 @@ from node.registry.help import help_reply
 from node.registry.registry import Table
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, bulk
-from node.client.call import Call
-from node.client.locality import may_use
-from node.client.session import Block
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
@@ -34,27 +34,27 @@ container(
     b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, LongReplies),
     complexity="O(N), N: directives",
 )  # fmt: skip
-def get(config: Config, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def get(config: Config, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""
     if argv[2:] != [b"*"]:
-        return call.reply.map([(bulk(name), bulk(value)) for name, value in config.get(argv[2:])])
-    kept, version = config.answers, call.reply.version
+        return client.reply.map([(bulk(name), bulk(value)) for name, value in config.get(argv[2:])])
+    kept, version = config.answers, client.reply.version
     if version in kept:  # exporters and consoles ask again and again
         return kept[version]
     count, pairs = config.get_all()
-    pieces = chain([call.reply.map_head(count)], (bulk(name) + bulk(value) for name, value in pairs))
-    return replies.answer(call.session, pieces, lambda chunks: [kept.setdefault(version, b"".join(chunks))])
+    pieces = chain([client.reply.map_head(count)], (bulk(name) + bulk(value) for name, value in pairs))
+    return replies.answer(client, pieces, lambda chunks: [kept.setdefault(version, b"".join(chunks))])
 
 
 @command(
     b"CONFIG|SET", arity=-4, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, Loading),
     tips=_EVERYWHERE, complexity="O(N), N: directives",
 )  # fmt: skip
-def set_(config: Config, loading: Loading, call: Call, argv: list[bytes]) -> bytes:
+def set_(config: Config, loading: Loading, client: Client, argv: list[bytes]) -> bytes:
     """Changes configuration parameters; if any value is refused, nothing changes."""
     if len(argv) % 2:
         raise CommandError(SYNTAX)
-    allowed = may_use(config[ENABLE_PROTECTED_CONFIGS], call.session.address)
+    allowed = may_use(config[ENABLE_PROTECTED_CONFIGS], client.address)
     pairs = list(zip(argv[2::2], argv[3::2], strict=True))
     config.set_many(pairs, allow_protected=allowed, is_loading=loading.active or loading.beside)
     return OK
@@ -64,7 +64,7 @@ def set_(config: Config, loading: Loading, call: Call, argv: list[bytes]) -> byt
     b"CONFIG|REWRITE", arity=2, group="server", since="2.8.0", flags=_FLAGS, needs=Config, tips=_EVERYWHERE,
     complexity="O(1)",
 )  # fmt: skip
-def rewrite(config: Config, _call: Call, _argv: list[bytes]) -> bytes:
+def rewrite(config: Config, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes the configuration in effect to the configuration file."""
     config.rewrite()
     return OK
@@ -80,7 +80,7 @@ def resetstat(
     slots: SlotCounters,
     logs: CommandLog,
     disposal: Disposal,
-    call: Call,
+    client: Client,
     _argv: list[bytes],
 ) -> bytes:
     """Sets the counters that INFO reports back to zero."""
@@ -88,7 +88,7 @@ def resetstat(
     slots.reset()
     logs.reset_totals()
     disposal.reset_freed()
-    for database in call.databases:
+    for database in client.databases:
         database.hits = database.misses = database.expired_total = database.expired_fields_total = 0
     for each in table.walk():
         each.counts.forget()
@@ -98,7 +98,7 @@ def resetstat(
 @command(
     b"CONFIG|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)"
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "CONFIG",

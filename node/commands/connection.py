@@ -1,4 +1,4 @@
-"""Commands of the group connection that concern the caller's own session; CLIENT is in client.py."""
+"""Commands of the group connection that concern the caller's own client; CLIENT is in client.py."""
 
 from __future__ import annotations
 
@@ -8,18 +8,17 @@ from node.acl.service import Acl
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION
+from node.client.client import Client, ReplyMode
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
-from node.dispatch.transactions import Transactions
+from node.dispatch.watches import Watches
 from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
-from node.registry.args import SYNTAX, int32, integer
+from node.registry.args import SYNTAX, integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, command
-from node.resp.encode import OK, PONG, RESP2, RESP3, Encoder, array, bulk, simple
+from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import ReplyMode, Session
 
 _SESSION = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
 _CATEGORIES = ("connection",)
@@ -38,81 +37,42 @@ _HELLO_NOAUTH = (
 
 
 @command(
-    b"PING", arity=-1, group="connection", since="1.0.0", flags=FAST, categories=_CATEGORIES,
-    complexity="O(1)", tips=("request_policy:all_shards", "response_policy:all_succeeded"),
-)  # fmt: skip
-def ping(call: Call, argv: list[bytes]) -> bytes:
-    """Returns the server's liveliness response: PONG, or the argument."""
-    if len(argv) > 2:
-        raise CommandError(b"ERR wrong number of arguments for 'ping' command")
-    if call.session.in_subscriber_mode:  # every reply is an array there, identified by its first element
-        return array([bulk(b"pong"), bulk(argv[1] if len(argv) > 1 else b"")])
-    if len(argv) == 1:
-        return PONG
-    return bulk(argv[1])
-
-
-@command(
-    b"ECHO", arity=2, group="connection", since="1.0.0", flags=LOADING | STALE | FAST,
-    categories=_CATEGORIES, complexity="O(1)",
-)  # fmt: skip
-def echo(_call: Call, argv: list[bytes]) -> bytes:
-    """Replies with its argument."""
-    return bulk(argv[1])
-
-
-@command(
-    b"SELECT", arity=2, group="connection", since="1.0.0", flags=LOADING | STALE | FAST,
-    categories=_CATEGORIES, complexity="O(1)",
-)  # fmt: skip
-def select(call: Call, argv: list[bytes]) -> bytes:
-    """Chooses the database for this client's next requests."""
-    index = int32(argv[1])
-    if call.db.is_clustered and index != 0:
-        raise CommandError(b"ERR SELECT is not allowed in cluster mode")
-    if not 0 <= index < len(call.databases):
-        raise CommandError(b"ERR DB index is out of range")
-    call.db = call.databases[index]
-    return OK
-
-
-@command(
     b"QUIT", arity=-1, group="connection", since="1.0.0", flags=_SESSION, categories=_CATEGORIES,
     complexity="O(1)", deprecated_since="7.2.0", replaced_by="just closing the connection",
 )  # fmt: skip
-def quit_(call: Call, _argv: list[bytes]) -> bytes:
+def quit_(client: Client, _argv: list[bytes]) -> bytes:
     """Ends the connection after the reply."""
-    call.session.close_after_reply()
+    client.close_after_reply()
     return OK
 
 
 @command(
     b"RESET", arity=1, group="connection", since="6.2.0", flags=_SESSION, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Transactions, PubSub, Monitors, Tracking),
+    complexity="O(1)", needs=(Acl, Watches, PubSub, Monitors, Tracking),
 )  # fmt: skip
 def reset(
     acl: Acl,
-    transactions: Transactions,
+    watches: Watches,
     pubsub: PubSub,
     monitors: Monitors,
     tracking: Tracking,
-    call: Call,
+    client: Client,
     _argv: list[bytes],
 ) -> bytes:
     """Resets the connection to its initial state."""
-    session = call.session
-    if session.is_replica or session.from_primary:
+    if client.is_replica or client.from_primary:
         raise CommandError(b"ERR can only reset normal client connections")
-    transactions.discard(session)
-    pubsub.forget(session)
-    monitors.remove(session)
-    tracking.disable(session)
-    call.db = call.databases[0]
-    session.speak(RESP2)
-    session.name = b""
-    session.asking = session.readonly = session.no_touch = session.no_evict = False
-    session.reply_mode = ReplyMode.ON
-    acl.begin(session)
+    client.transaction = None
+    watches.unwatch(client)
+    pubsub.forget(client)
+    monitors.remove(client)
+    tracking.disable(client)
+    client.db = client.databases[0]
+    client.speak(RESP2)
+    client.name = b""
+    client.asking = client.readonly = client.no_touch = client.no_evict = False
+    client.reply_mode = ReplyMode.ON
+    acl.begin(client)
     return simple(b"RESET")
 
 
@@ -120,14 +80,14 @@ def reset(
     b"AUTH", arity=-2, group="connection", since="1.0.0", flags=_SESSION, categories=_CATEGORIES,
     complexity="O(N), N: passwords of the user", needs=Acl,
 )  # fmt: skip
-def auth(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
+def auth(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Logs the client in, as the default user or as the one named."""
     if len(argv) > 3:
         raise CommandError(SYNTAX)
     if len(argv) == 2 and acl.default_needs_no_password:
         raise CommandError(_NO_PASSWORD)
     user = argv[1] if len(argv) == 3 else DEFAULT
-    if not acl.authenticate(call.session, user, argv[-1], argv[0]):
+    if not acl.authenticate(client, user, argv[-1], argv[0]):
         raise CommandError(_WRONGPASS)
     return OK
 
@@ -136,7 +96,7 @@ def auth(acl: Acl, call: Call, argv: list[bytes]) -> bytes:
     b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_SESSION, categories=_CATEGORIES,
     complexity="O(1)", needs=(Acl, Identity, Modules),
 )  # fmt: skip
-def hello(acl: Acl, identity: Identity, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
+def hello(acl: Acl, identity: Identity, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Chooses the protocol version, optionally logs in and sets a name, and describes the server."""
     version = 0
     if len(argv) > 1:
@@ -144,16 +104,15 @@ def hello(acl: Acl, identity: Identity, modules: Modules, call: Call, argv: list
         if version not in (2, 3):
             raise CommandError(b"NOPROTO unsupported protocol version")
     login, name = _hello_options(argv)
-    session = call.session
-    if login is not None and not acl.authenticate(session, *login, argv[0]):
+    if login is not None and not acl.authenticate(client, *login, argv[0]):
         raise CommandError(_WRONGPASS)
-    if acl.required and not session.authenticated:
+    if acl.required and not client.authenticated:
         raise CommandError(_HELLO_NOAUTH)
     if name is not None:
-        session.name = name
+        client.name = name
     if version:
-        session.speak(RESP3 if version == 3 else RESP2)
-    return _greeting(identity, modules, session)
+        client.speak(RESP3 if version == 3 else RESP2)
+    return _greeting(identity, modules, client)
 
 
 def _hello_options(argv: list[bytes]) -> tuple[tuple[bytes, bytes] | None, bytes | None]:
@@ -174,15 +133,15 @@ def _hello_options(argv: list[bytes]) -> tuple[tuple[bytes, bytes] | None, bytes
     return login, name
 
 
-def _greeting(identity: Identity, modules: Modules, session: Session) -> bytes:
-    encoder = session.call.reply
+def _greeting(identity: Identity, modules: Modules, client: Client) -> bytes:
+    encoder = client.reply
     before, behind = _around_id(encoder, identity.mode, identity.mode != "sentinel" and identity.is_replica())
-    return b"%b%d%b%b" % (before, session.id, behind, modules.listing(encoder))
+    return b"%b%d%b%b" % (before, client.id, behind, modules.listing(encoder))
 
 
 @cache
 def _around_id(encoder: Encoder, mode: str, is_replica: bool) -> list[bytes]:
-    """The HELLO reply in two parts: up to the session id, and from there to the list of modules."""
+    """The HELLO reply in two parts: up to the client id, and from there to the list of modules."""
     fields = [
         (bulk(b"server"), bulk(b"redis")),
         (bulk(b"version"), bulk(REDIS_VERSION.encode())),

@@ -8,13 +8,15 @@ from __future__ import annotations
 import time
 from typing import NoReturn
 
+from node.base import crash
 from node.base.errors import CommandError
 from node.base.faults import Faults
+from node.client.client import Client
+from node.client.locality import may_use
 from node.commands.cluster_access import ClusterAccess
 from node.commands.debug_faults import FAULT_SUBCOMMANDS
 from node.commands.debug_suites import SUITE_SUBCOMMANDS
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
-from node.base import crash
 from node.config.config import Config
 from node.config.table import ENABLE_DEBUG_COMMAND
 from node.keyspace.database import Policy
@@ -31,8 +33,6 @@ from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, array, error, simple
 from node.scripting.service import Scripting
 from node.server.cron import Cron
-from node.client.call import Call
-from node.client.locality import may_use
 from node.values.digest import ABSENT, value_digest
 from node.values.kinds import encoding, type_name
 
@@ -65,14 +65,14 @@ def debug(
     scripting: Scripting,
     cron: Cron,
     cluster: ClusterAccess,
-    call: Call,
+    client: Client,
     argv: list[bytes],
 ) -> bytes:
     """Inspects the server, or makes it misbehave for tests."""
-    if not may_use(config[ENABLE_DEBUG_COMMAND], call.session.address):
+    if not may_use(config[ENABLE_DEBUG_COMMAND], client.address):
         raise CommandError(_DENIED)
     deps = DebugDeps(config, policy, log, saving, reload, aof, faults, scripting, cron, cluster)
-    return SUBCOMMANDS.run(deps, call, argv)
+    return SUBCOMMANDS.run(deps, client, argv)
 
 
 @SUBCOMMANDS.add(
@@ -80,8 +80,8 @@ def debug(
     arity=2,
     help=("DIGEST", "    Return a digest of all keys and values, for comparing two servers."),
 )
-def _digest(_deps: DebugDeps, call: Call, _argv: list[bytes]) -> bytes:
-    return simple(dataset_digest(call.databases).hex().encode())
+def _digest(_deps: DebugDeps, client: Client, _argv: list[bytes]) -> bytes:
+    return simple(dataset_digest(client.databases).hex().encode())
 
 
 @SUBCOMMANDS.add(
@@ -92,24 +92,24 @@ def _digest(_deps: DebugDeps, call: Call, _argv: list[bytes]) -> bytes:
         "    Return a digest of each key's value, for comparing two servers.",
     ),
 )
-def _digest_value(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
-    return array([_digest_of(call, key) for key in argv[2:]])
+def _digest_value(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
+    return array([_digest_of(client, key) for key in argv[2:]])
 
 
-def _digest_of(call: Call, key: bytes) -> bytes:
-    value = call.peek(key)
+def _digest_of(client: Client, key: bytes) -> bytes:
+    value = client.peek(key)
     if value is None:
         return simple(ABSENT.hex().encode())
-    return simple(value_digest(value, expires=call.db.deadline(key) is not None).hex().encode())
+    return simple(value_digest(value, expires=client.db.deadline(key) is not None).hex().encode())
 
 
 @SUBCOMMANDS.add(b"ERROR", arity=3, help=("ERROR <text>", "    Reply with this error."))
-def _error(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _error(_deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     return error(argv[2])
 
 
 @SUBCOMMANDS.add(b"JMAP", arity=2, help=("JMAP", "    Do nothing."))
-def _jmap(_deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
+def _jmap(_deps: DebugDeps, _client: Client, _argv: list[bytes]) -> bytes:
     """There is no Java heap to dump; test suites of several servers ask for it."""
     return OK
 
@@ -119,7 +119,7 @@ def _jmap(_deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
     arity=2,
     help=("LOADAOF", "    Empty the server and load the data again from the append-only file."),
 )
-def _load_aof(deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
+def _load_aof(deps: DebugDeps, _client: Client, _argv: list[bytes]) -> bytes:
     try:
         deps.aof.reload()
     except AofError as failed:
@@ -128,15 +128,15 @@ def _load_aof(deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
 
 
 @SUBCOMMANDS.add(b"LOG", arity=3, help=("LOG <message>", "    Write a line to the log."))
-def _log(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _log(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     deps.log.warning(f"DEBUG LOG: {argv[2].decode('utf-8', 'backslashreplace')}")
     return OK
 
 
 @SUBCOMMANDS.add(b"OBJECT", arity=3, help=("OBJECT <key>", "    Describe how a value is stored."))
-def _object(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
+def _object(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
     """A value's address, its encoding, and its size in a snapshot."""
-    value = call.peek(argv[2])
+    value = client.peek(argv[2])
     if value is None:
         raise CommandError(NO_SUCH_KEY)
     size = len(dump_payload(value)) - _DUMP_FRAME_BYTES
@@ -153,7 +153,7 @@ def _object(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
         "    and second step. With MERGE, keys in the file replace existing keys.",
     ),
 )
-def _reload(deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
+def _reload(deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
     options = [word.upper() for word in argv[2:]]
     if any(option not in _RELOAD_OPTIONS for option in options):
         raise CommandError(b"ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
@@ -161,7 +161,7 @@ def _reload(deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
         if b"NOSAVE" not in options:
             deps.saving.save_now()
         if b"NOFLUSH" not in options:
-            for database in call.databases:
+            for database in client.databases:
                 database.clear()
         deps.reload.now(merge=b"MERGE" in options)
     except SaveError as failed:
@@ -174,7 +174,7 @@ def _reload(deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
 
 
 @SUBCOMMANDS.add(b"SEGFAULT", arity=2, help=("SEGFAULT", "    Crash the server with SIGSEGV."))
-def _segfault(_deps: DebugDeps, _call: Call, _argv: list[bytes]) -> NoReturn:
+def _segfault(_deps: DebugDeps, _client: Client, _argv: list[bytes]) -> NoReturn:
     crash.segfault()
 
 
@@ -186,7 +186,7 @@ def _segfault(_deps: DebugDeps, _call: Call, _argv: list[bytes]) -> NoReturn:
         "    Expire keys in the background (1), or only when they are accessed (0).",
     ),
 )
-def _set_active_expire(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _set_active_expire(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     if argv[2] not in (b"0", b"1"):
         raise CommandError(b"ERR DEBUG SET-ACTIVE-EXPIRE takes 0 or 1")
     deps.policy.active_expiry = argv[2] == b"1"
@@ -198,7 +198,7 @@ def _set_active_expire(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes
     arity=3,
     help=("SLEEP <seconds>", "    Block the server for the given number of seconds; fractions are allowed."),
 )
-def _sleep(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _sleep(_deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     time.sleep(max(0.0, finite_float(argv[2])))
     return OK
 
@@ -212,7 +212,7 @@ def _sleep(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
         "    they were granted.",
     ),
 )
-def _slot_migration(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _slot_migration(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     switch, value = argv[2].upper(), argv[3]
     if value not in (b"0", b"1"):
         raise unknown_form(argv)

@@ -6,11 +6,11 @@ import re
 
 from node.base.errors import CommandError
 from node.base.faults import FOR_MS_MAX, SYNC_DELAY_MS_MAX, Faults
+from node.client.client import Client
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
 from node.observe.log import Log
 from node.registry.args import within
 from node.resp.encode import OK, array, bulk
-from node.client.call import Call
 
 PEERS_MAX = 4096
 _PEER = re.compile(rb"[0-9a-f]{40}|[^\s]{1,253}:[0-9]{1,5}")
@@ -33,7 +33,7 @@ FAULT_SUBCOMMANDS = Subcommands()
         "    End all faults, or list the active faults.",
     ),
 )
-def _fault(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _fault(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     faults, log = deps.faults, deps.log
     match [argv[2].upper(), *argv[3:]]:
         case [b"CUT-OFF", for_ms, *peers] if peers:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
 from node.config.kinds import parse_memory
 from node.engine.hashes.object import Hash
@@ -19,7 +20,6 @@ from node.keyspace.sizes import deadlines_bytes, table_bytes
 from node.registry.args import NO_SUCH_KEY, SYNTAX, integer, within
 from node.resp.encode import OK, Encoder, array, bulk, error
 from node.resp.encode import integer as number
-from node.client.call import Call
 from node.values.kinds import encoding
 
 _POPULATE_BATCH = 4096
@@ -48,7 +48,7 @@ def _switch(value: bytes) -> bool:
         "    Like CONFIG REWRITE, but also write the directives that have their default value.",
     ),
 )
-def _rewrite_config(deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
+def _rewrite_config(deps: DebugDeps, _client: Client, _argv: list[bytes]) -> bytes:
     deps.config.rewrite(everything=True)
     return OK
 
@@ -61,7 +61,7 @@ def _rewrite_config(deps: DebugDeps, _call: Call, _argv: list[bytes]) -> bytes:
         "    Drop every incoming cluster bus message of this type; -1 stops dropping.",
     ),
 )
-def _drop_messages(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _drop_messages(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     dropped_type = integer(argv[2])
     if deps.cluster.installed is not None:
         deps.cluster.installed.dropped_type = dropped_type
@@ -76,7 +76,7 @@ def _drop_messages(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
         "    Pause or resume background work: active expiry, rates and time-outs.",
     ),
 )
-def _pause_cron(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _pause_cron(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     deps.cron.paused = _switch(argv[2])
     return OK
 
@@ -89,7 +89,7 @@ def _pause_cron(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
         "    No effect: lists store elements of all sizes in the same way.",
     ),
 )
-def _packed_threshold(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _packed_threshold(_deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     size_bytes = parse_memory(argv[2])
     if size_bytes is None or size_bytes > _PACKED_MAX_BYTES:
         raise CommandError(b"ERR argument must be a memory value bigger than 1 and smaller than 4gb")
@@ -104,7 +104,7 @@ def _packed_threshold(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes
         "    No effect: clients keep no buffers between replies.",
     ),
 )
-def _reply_buffer(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _reply_buffer(_deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     what, value = argv[2].upper(), argv[3]
     if what == b"RESIZING":
         _switch(value)
@@ -123,7 +123,7 @@ def _reply_buffer(_deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
         "    Let scripts call commands that are not allowed from scripts.",
     ),
 )
-def _allow_in_scripts(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
+def _allow_in_scripts(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     deps.scripting.runs.allows_all = _switch(argv[2])
     return OK
 
@@ -139,17 +139,17 @@ def _allow_in_scripts(deps: DebugDeps, _call: Call, argv: list[bytes]) -> bytes:
         "    Create the strings `key:0`, `key:1`, ... if missing. Not propagated to replicas or the AOF.",
     ),
 )
-def _populate(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
+def _populate(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
     if len(argv) > 5:
         raise unknown_form(argv)
-    _make_strings(call, *argv[2:])
+    _make_strings(client, *argv[2:])
     return OK
 
 
-def _make_strings(call: Call, count: bytes, prefix: bytes = b"key", size: bytes = b"0") -> None:
+def _make_strings(client: Client, count: bytes, prefix: bytes = b"key", size: bytes = b"0") -> None:
     total = within(count, 0, _LONG_MAX, _POSITIVE)
     size_bytes = within(size, 0, _LONG_MAX, _POSITIVE)
-    database = call.db
+    database = client.db
     was_empty = not database.count
     for first in range(0, total, _POPULATE_BATCH):
         numbers = range(first, min(first + _POPULATE_BATCH, total))
@@ -158,7 +158,7 @@ def _make_strings(call: Call, count: bytes, prefix: bytes = b"key", size: bytes 
         if size_bytes:
             values = [bytes(value)[:size_bytes].ljust(size_bytes, b"\0") for value in values]
         if not was_empty:
-            missing = [at for at, name in enumerate(names) if call.peek(name) is None]
+            missing = [at for at, name in enumerate(names) if client.peek(name) is None]
             names, values = [names[at] for at in missing], [values[at] for at in missing]
         database.adopt_strings(names, values)
 
@@ -171,14 +171,14 @@ def _make_strings(call: Call, count: bytes, prefix: bytes = b"key", size: bytes 
         "    Return the number of keys and expiry times in a database, and the size of its tables.",
     ),
 )
-def _htstats(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
-    return call.reply.verbatim(_tables(call, integer(argv[2])))
+def _htstats(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
+    return client.reply.verbatim(_tables(client, integer(argv[2])))
 
 
-def _tables(call: Call, index: int) -> bytes:
-    if not 0 <= index < len(call.databases):
+def _tables(client: Client, index: int) -> bytes:
+    if not 0 <= index < len(client.databases):
         raise CommandError(b"ERR Out of range database")
-    database: Database = call.databases[index]
+    database: Database = client.databases[index]
     return b"[Dictionary HT]\n%b[Expires HT]\n%b" % (
         _table(database.count, table_bytes(database)),
         _table(len(database.deadlines), deadlines_bytes(database)),
@@ -199,15 +199,15 @@ def _table(count: int, size_bytes: int) -> bytes:
         "    Return the number of elements in a hash, set or sorted set that is stored as a table.",
     ),
 )
-def _htstats_key(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
-    value = call.peek(argv[2])
+def _htstats_key(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
+    value = client.peek(argv[2])
     if value is None:
         raise CommandError(NO_SUCH_KEY)
     if not isinstance(value, Hash | Set | Zset) or encoding(value) not in (b"hashtable", b"skiplist"):
         raise CommandError(
             b"ERR The value stored at the specified key is not represented using an hash table"
         )
-    return call.reply.verbatim(_table(len(value), value.memory_bytes(5)))
+    return client.reply.verbatim(_table(len(value), value.memory_bytes(5)))
 
 
 # Replies
@@ -258,11 +258,11 @@ _SAMPLES: dict[bytes, Callable[[Encoder], bytes]] = {
         "    Reply with a value of this type; the error for an unknown type lists all types.",
     ),
 )
-def _protocol(_deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
+def _protocol(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
     make = _SAMPLES.get(argv[2].lower())
     if make is None:
         raise CommandError(
             b"ERR Wrong protocol type name. Please use one of the following: "
             b"string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false"
         )
-    return make(call.reply)
+    return make(client.reply)

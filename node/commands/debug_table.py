@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 from node.base.errors import CommandError
 from node.base.faults import Faults
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.config import Config
 from node.keyspace.database import Policy
@@ -25,7 +26,6 @@ from node.persistence.saving import Saving
 from node.registry.help import help_reply
 from node.scripting.service import Scripting
 from node.server.cron import Cron
-from node.client.call import Call
 
 
 class DebugDeps(NamedTuple):
@@ -43,7 +43,7 @@ class DebugDeps(NamedTuple):
     cluster: ClusterAccess
 
 
-Handler: TypeAlias = Callable[[DebugDeps, Call, list[bytes]], bytes]
+Handler: TypeAlias = Callable[[DebugDeps, Client, list[bytes]], bytes]
 """Gets the whole request (`argv[1]` is the subcommand) and returns an encoded reply. Raises CommandError."""
 
 
@@ -80,7 +80,7 @@ class Subcommands:
         assert name not in self._by_name, f"{name.decode()} is declared twice"
         self._by_name[name] = subcommand
 
-    def run(self, deps: DebugDeps, call: Call, argv: list[bytes]) -> bytes:
+    def run(self, deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
         """The reply to a request. Raises CommandError."""
         name = argv[1].upper()
         if name == b"HELP" and len(argv) == 2:
@@ -90,7 +90,7 @@ class Subcommands:
         subcommand = self._by_name.get(name)
         if subcommand is None or not subcommand.arity_fits(len(argv)):
             raise unknown_form(argv)
-        return subcommand.handler(deps, call, argv)
+        return subcommand.handler(deps, client, argv)
 
 
 def unknown_form(argv: list[bytes]) -> CommandError:

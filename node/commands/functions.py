@@ -6,26 +6,21 @@ Source: https://redis.io/commands/?group=scripting
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.commands.scripting import declare_kill
 from node.keyspace.changes import EventClass
 from node.registry.args import syntax_error
 from node.registry.help import help_reply
-from node.registry.keyspec import counted_keys
 from node.registry.spec import (
-    ACCESS,
     ALLOW_BUSY,
     DENYOOM,
     LOADING,
-    MAY_REPLICATE,
     NO_MANDATORY_KEYS,
     NOSCRIPT,
-    READONLY,
-    RO,
-    RW,
     SKIP_MONITOR,
     STALE,
-    UPDATE,
     WRITE,
     command,
     container,
@@ -34,8 +29,6 @@ from node.resp.encode import OK, array, bulk, bulks, integer, simple
 from node.scripting.libraries import Library
 from node.scripting.script_flags import FLAGS
 from node.scripting.service import Scripting
-from node.client.call import Call
-from node.client.session import Block
 from node.values.glob import compile_glob
 
 _CATEGORIES = ("scripting",)
@@ -45,28 +38,9 @@ _WORST = "We cannot tell how the keys will be used so we assume the worst, "
 _EVERYWHERE = ("request_policy:all_shards", "response_policy:all_succeeded")
 
 
-def _changed(call: Call) -> None:
+def _changed(client: Client) -> None:
     """Records a change, so that the command is propagated to replicas and the AOF like a write to a key."""
-    call.changed(EventClass.GENERIC, b"", b"")
-
-
-@command(
-    b"FCALL", arity=-3, group="scripting", since="7.0.0", flags=_RUNS | MAY_REPLICATE, complexity=_COST,
-    keys=[counted_keys(2, RW | ACCESS | UPDATE, _WORST + "RW and UPDATE")], categories=_CATEGORIES,
-    needs=Scripting,
-)  # fmt: skip
-def fcall(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Runs a function of a loaded library."""
-    return scripting.fcall(call.session, argv, read_only=False)
-
-
-@command(
-    b"FCALL_RO", arity=-3, group="scripting", since="7.0.0", flags=_RUNS | READONLY, complexity=_COST,
-    keys=[counted_keys(2, RO | ACCESS, _WORST + "RO and ACCESS")], categories=_CATEGORIES, needs=Scripting,
-)  # fmt: skip
-def fcall_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Runs a function that is declared not to write."""
-    return scripting.fcall(call.session, argv, read_only=True)
+    client.changed(EventClass.GENERIC, b"", b"")
 
 
 container(b"FUNCTION", group="scripting", since="7.0.0", summary="Commands that manage function libraries.")
@@ -77,13 +51,13 @@ container(b"FUNCTION", group="scripting", since="7.0.0", summary="Commands that 
     categories=_CATEGORIES, complexity="O(N), N: bytes of the library", tips=_EVERYWHERE,
     needs=Scripting,
 )  # fmt: skip
-def function_load(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
+def function_load(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Adds a library, or replaces one; returns its name."""
     for option in argv[2:-1]:
         if option.upper() != b"REPLACE":
             raise CommandError(b"ERR Unknown option given: %b" % option)
-    name = scripting.load_library(argv[-1], len(argv) > 3, call.session.from_primary)
-    _changed(call)
+    name = scripting.load_library(argv[-1], len(argv) > 3, client.from_primary)
+    _changed(client)
     return bulk(name)
 
 
@@ -91,10 +65,10 @@ def function_load(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     b"FUNCTION|DELETE", arity=3, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE,
     categories=_CATEGORIES, complexity="O(1)", tips=_EVERYWHERE, needs=Scripting,
 )  # fmt: skip
-def function_delete(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
+def function_delete(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Removes a library with all of its functions."""
     scripting.libraries.delete(argv[2])
-    _changed(call)
+    _changed(client)
     return OK
 
 
@@ -102,7 +76,7 @@ def function_delete(scripting: Scripting, call: Call, argv: list[bytes]) -> byte
     b"FUNCTION|FLUSH", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE, tips=_EVERYWHERE,
     categories=_CATEGORIES, complexity="O(N), N: functions", needs=Scripting,
 )  # fmt: skip
-def function_flush(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
+def function_flush(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Removes every library."""
     if len(argv) > 3:
         raise CommandError(
@@ -111,7 +85,7 @@ def function_flush(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes
     if len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC"):
         raise CommandError(b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
     scripting.flush_libraries()
-    _changed(call)
+    _changed(client)
     return OK
 
 
@@ -120,7 +94,9 @@ def function_flush(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes
     complexity="O(N), N: functions", tips=("nondeterministic_output_order",),
     needs=(Scripting, LongReplies),
 )  # fmt: skip
-def function_list(scripting: Scripting, replies: LongReplies, call: Call, argv: list[bytes]) -> bytes | Block:
+def function_list(
+    scripting: Scripting, replies: LongReplies, client: Client, argv: list[bytes]
+) -> bytes | Block:
     """Returns the libraries with their functions, and on request their code."""
     with_code, pattern = False, None
     words = iter(argv[2:])
@@ -137,18 +113,18 @@ def function_list(scripting: Scripting, replies: LongReplies, call: Call, argv: 
     matches = None if pattern is None else compile_glob(pattern, nocase=True)
     libraries = () if scripting.loaded is None else scripting.libraries.by_name.values()  # starts no Lua
     listed = [library for library in libraries if matches is None or matches(library.name)]
-    return replies.array(call.session, listed, lambda library: _described(call, library, with_code))
+    return replies.array(client, listed, lambda library: _described(client, library, with_code))
 
 
-def _described(call: Call, library: Library, with_code: bool) -> bytes:
+def _described(client: Client, library: Library, with_code: bool) -> bytes:
     functions = [
-        call.reply.map(
+        client.reply.map(
             [
                 (bulk(b"name"), bulk(function.name)),
-                (bulk(b"description"), call.reply.optional(function.description)),
+                (bulk(b"description"), client.reply.optional(function.description)),
                 (
                     bulk(b"flags"),
-                    call.reply.set([simple(name) for name, flag in FLAGS.items() if flag & function.flags]),
+                    client.reply.set([simple(name) for name, flag in FLAGS.items() if flag & function.flags]),
                 ),
             ]
         )
@@ -161,7 +137,7 @@ def _described(call: Call, library: Library, with_code: bool) -> bytes:
     ]
     if with_code:
         fields.append((bulk(b"library_code"), bulk(library.text)))
-    return call.reply.map(fields)
+    return client.reply.map(fields)
 
 
 @command(
@@ -169,9 +145,9 @@ def _described(call: Call, library: Library, with_code: bool) -> bytes:
     categories=_CATEGORIES, complexity="O(1)", needs=Scripting,
     tips=("nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
 )  # fmt: skip
-def function_stats(scripting: Scripting, call: Call, _argv: list[bytes]) -> bytes:
+def function_stats(scripting: Scripting, client: Client, _argv: list[bytes]) -> bytes:
     """Returns which function runs now, and how many there are."""
-    reply = call.reply
+    reply = client.reply
     run = scripting.runs.current
     if run is not None and not run.is_function:
         raise CommandError(scripting.runs.busy_text())
@@ -205,7 +181,7 @@ declare_kill(
     b"FUNCTION|DUMP", arity=2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
     complexity="O(N), N: functions", needs=Scripting,
 )  # fmt: skip
-def function_dump(scripting: Scripting, _call: Call, _argv: list[bytes]) -> bytes:
+def function_dump(scripting: Scripting, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns all libraries as a payload for FUNCTION RESTORE."""
     return bulk(scripting.dump())
 
@@ -215,7 +191,7 @@ def function_dump(scripting: Scripting, _call: Call, _argv: list[bytes]) -> byte
     categories=_CATEGORIES, complexity="O(N), N: functions",
     tips=_EVERYWHERE, needs=Scripting,
 )  # fmt: skip
-def function_restore(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
+def function_restore(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Loads the libraries in a payload of FUNCTION DUMP."""
     if len(argv) > 4:
         raise syntax_error()
@@ -224,8 +200,8 @@ def function_restore(scripting: Scripting, call: Call, argv: list[bytes]) -> byt
         raise CommandError(
             b"ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    scripting.restore(argv[2], policy, call.session.from_primary)
-    _changed(call)
+    scripting.restore(argv[2], policy, client.from_primary)
+    _changed(client)
     return OK
 
 
@@ -233,7 +209,7 @@ def function_restore(scripting: Scripting, call: Call, argv: list[bytes]) -> byt
     b"FUNCTION|HELP", arity=2, group="scripting", since="7.0.0", flags=LOADING | STALE,
     categories=_CATEGORIES, complexity="O(1)",
 )  # fmt: skip
-def function_help(_call: Call, _argv: list[bytes]) -> bytes:
+def function_help(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""
     return help_reply(
         "FUNCTION",

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.kinds import INT_MAX
 from node.observe.hot_keys import HotKeys, Tracked, Wanted
@@ -14,7 +15,6 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK, array, bulk
 from node.resp.encode import integer as number
-from node.client.call import Call
 
 KEYS_MAX = 64
 DURATION_MAX_S = 1_000_000
@@ -40,7 +40,7 @@ container(b"HOTKEYS", group="server", since="8.6.0", summary="A container for co
     b"HOTKEYS|START", arity=-2, group="server", since="8.6.0", flags=_FLAGS, complexity="O(1)",
     tips=(_SPECIAL,), needs=(HotKeys, ClusterAccess),
 )  # fmt: skip
-def start(hot_keys: HotKeys, access: ClusterAccess, _call: Call, argv: list[bytes]) -> bytes:
+def start(hot_keys: HotKeys, access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Starts tracking which keys cost most."""
     if hot_keys.is_active:
         raise CommandError(_ACTIVE)
@@ -122,10 +122,10 @@ def _own_slots(access: ClusterAccess) -> SlotSet:
     b"HOTKEYS|STOP", arity=2, group="server", since="8.6.0", flags=_FLAGS, complexity="O(1)",
     tips=(_SPECIAL,), needs=HotKeys,
 )  # fmt: skip
-def stop(hot_keys: HotKeys, call: Call, _argv: list[bytes]) -> bytes:
+def stop(hot_keys: HotKeys, client: Client, _argv: list[bytes]) -> bytes:
     """Ends the tracking of hot keys, and keeps what was found."""
     if not hot_keys.is_active:
-        return call.reply.optional(None)
+        return client.reply.optional(None)
     hot_keys.stop()
     return OK
 
@@ -134,7 +134,7 @@ def stop(hot_keys: HotKeys, call: Call, _argv: list[bytes]) -> bytes:
     b"HOTKEYS|RESET", arity=2, group="server", since="8.6.0", flags=_FLAGS, complexity="O(1)",
     tips=(_SPECIAL,), needs=HotKeys,
 )  # fmt: skip
-def reset(hot_keys: HotKeys, _call: Call, _argv: list[bytes]) -> bytes:
+def reset(hot_keys: HotKeys, _client: Client, _argv: list[bytes]) -> bytes:
     """Forgets which keys were hot."""
     if hot_keys.is_active:
         raise CommandError(b"ERR hotkey tracking session in progress, stop tracking first")
@@ -147,11 +147,11 @@ def reset(hot_keys: HotKeys, _call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: keys returned",
     tips=("nondeterministic_output", _SPECIAL, "response_policy:special"), needs=(HotKeys, ClusterAccess),
 )  # fmt: skip
-def get(hot_keys: HotKeys, access: ClusterAccess, call: Call, _argv: list[bytes]) -> bytes:
+def get(hot_keys: HotKeys, access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the keys that cost most during tracking, and the totals of all calls."""
     tracked = hot_keys.last
     if tracked is None:
-        return call.reply.optional(None)
+        return client.reply.optional(None)
     wanted, costs = tracked.wanted, tracked.costs
     slots = _own_slots(access) if wanted.slots is None else wanted.slots
     fields = [
@@ -173,7 +173,7 @@ def get(hot_keys: HotKeys, access: ClusterAccess, call: Call, _argv: list[bytes]
         fields.append((b"by-cpu-time-us", _keys([(key, _us(time_ns)) for key, time_ns in heaviest])))
     if costs.by_bytes is not None:
         fields.append((b"by-net-bytes", _keys(costs.by_bytes.first(wanted.most))))
-    return array([call.reply.map([(bulk(name), value) for name, value in fields])])
+    return array([client.reply.map([(bulk(name), value) for name, value in fields])])
 
 
 def _range(first: int, last: int) -> bytes:
@@ -208,7 +208,7 @@ def _keys(costs: list[tuple[bytes, int]]) -> bytes:
 @command(
     b"HOTKEYS|HELP", arity=2, group="server", since="8.6.1", flags=LOADING | STALE, complexity="O(1)"
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "HOTKEYS",

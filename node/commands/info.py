@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from node.client.blocks import Block
+from node.client.client import Client
 from node.memory.keysizes import KeySizes
 from node.observe.info import Info
 from node.registry.spec import LOADING, STALE, command
-from node.client.call import Call
-from node.client.session import Block
 
 
 @command(
@@ -14,9 +14,9 @@ from node.client.session import Block
     complexity="O(1)", needs=(Info, KeySizes),
     tips=("nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
 )  # fmt: skip
-def info(info: Info, key_sizes: KeySizes, call: Call, argv: list[bytes]) -> bytes | Block:
+def info(info: Info, key_sizes: KeySizes, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the server's state and statistics, in sections."""
     wanted = argv[1:]
     if b"keysizes" in map(bytes.lower, wanted):
-        return key_sizes.answer(call.session, lambda: call.reply.verbatim(info.text(wanted)))
-    return call.reply.verbatim(info.text(wanted))
+        return key_sizes.answer(client, lambda: client.reply.verbatim(info.text(wanted)))
+    return client.reply.verbatim(info.text(wanted))

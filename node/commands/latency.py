@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.observe.commandstats import Timing
 from node.observe.latency import Latency
+from node.registry.command import Command
 from node.registry.help import help_reply
-from node.registry.registry import Command, Table
+from node.registry.registry import Table
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import array, bulk
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.session import Block
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _TIPS = ("nondeterministic_output", "request_policy:all_nodes", "response_policy:special")
@@ -24,7 +25,7 @@ container(b"LATENCY", group="server", since="2.8.13", summary="Commands that rep
     b"LATENCY|LATEST", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
     needs=Latency,
 )  # fmt: skip
-def latest(latency: Latency, _call: Call, _argv: list[bytes]) -> bytes:
+def latest(latency: Latency, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the latest spike of each event, and its worst."""
     return array(
         [
@@ -39,7 +40,7 @@ def latest(latency: Latency, _call: Call, _argv: list[bytes]) -> bytes:
     b"LATENCY|HISTORY", arity=3, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
     needs=Latency,
 )  # fmt: skip
-def history(latency: Latency, _call: Call, argv: list[bytes]) -> bytes:
+def history(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the spikes of an event."""
     event = latency.events.get(argv[2])
     spikes = event.spikes if event is not None else ()
@@ -50,7 +51,7 @@ def history(latency: Latency, _call: Call, argv: list[bytes]) -> bytes:
     b"LATENCY|RESET", arity=-2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)",
     tips=("request_policy:all_nodes", "response_policy:agg_sum"), needs=Latency,
 )  # fmt: skip
-def reset(latency: Latency, _call: Call, argv: list[bytes]) -> bytes:
+def reset(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
     """Forgets the spikes of events, or all."""
     return number(latency.reset(argv[2:]))
 
@@ -59,20 +60,20 @@ def reset(latency: Latency, _call: Call, argv: list[bytes]) -> bytes:
     b"LATENCY|GRAPH", arity=3, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
     needs=Latency,
 )  # fmt: skip
-def graph(latency: Latency, call: Call, argv: list[bytes]) -> bytes:
+def graph(latency: Latency, client: Client, argv: list[bytes]) -> bytes:
     """Draws the spikes of an event."""
     if argv[2] not in latency.events:
         raise CommandError(b"ERR No samples available for event '%b'" % argv[2])
-    return call.reply.verbatim(latency.graph(argv[2]).encode())
+    return client.reply.verbatim(latency.graph(argv[2]).encode())
 
 
 @command(
     b"LATENCY|DOCTOR", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
     needs=Latency,
 )  # fmt: skip
-def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
+def doctor(latency: Latency, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a human-readable report on latency spikes."""
-    return call.reply.verbatim(latency.doctor().encode())
+    return client.reply.verbatim(latency.doctor().encode())
 
 
 @command(
@@ -81,12 +82,12 @@ def doctor(latency: Latency, call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: commands",
 )  # fmt: skip
 def histogram(
-    table: Table, timing: Timing, replies: LongReplies, call: Call, argv: list[bytes]
+    table: Table, timing: Timing, replies: LongReplies, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Returns the cumulative latency distribution of commands."""
     told = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
-    head = call.reply.map_head(len(told))
-    return replies.each(call.session, head, told, lambda each: bulk(each.title) + _distribution(call, each))
+    head = client.reply.map_head(len(told))
+    return replies.each(client, head, told, lambda each: bulk(each.title) + _distribution(client, each))
 
 
 def _named(table: Table, names: list[bytes]) -> list[Command]:
@@ -100,9 +101,9 @@ def _named(table: Table, names: list[bytes]) -> list[Command]:
     return list(found)
 
 
-def _distribution(call: Call, each: Command) -> bytes:
+def _distribution(client: Client, each: Command) -> bytes:
     """Encoded in one step, since dashboards ask every second."""
-    buckets, map_head = each.counts.histogram_us(), call.reply.map_head
+    buckets, map_head = each.counts.histogram_us(), client.reply.map_head
     return b"%b$5\r\ncalls\r\n:%d\r\n$14\r\nhistogram_usec\r\n%b%b" % (
         map_head(2),
         each.counts.calls,
@@ -114,7 +115,7 @@ def _distribution(call: Call, each: Command) -> bytes:
 @command(
     b"LATENCY|HELP", arity=2, group="server", since="2.8.13", flags=LOADING | STALE, complexity="O(1)"
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "LATENCY",

@@ -5,13 +5,13 @@ Source: https://redis.io/commands/?group=server
 
 from __future__ import annotations
 
+from node.client.client import Client
 from node.observe import memory
 from node.observe.memory_report import Figures, MemoryReport
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, command, container
 from node.resp import encode
 from node.resp.encode import OK, bulk
-from node.client.call import Call
 
 container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memory.")
 
@@ -20,19 +20,19 @@ container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memo
     b"MEMORY|STATS", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
 )  # fmt: skip
-def stats(report: MemoryReport, call: Call, _argv: list[bytes]) -> bytes:
+def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a breakdown of the server's memory use."""
-    return call.reply.map([(bulk(name), value) for name, value in _stats(call, report.figures())])
+    return client.reply.map([(bulk(name), value) for name, value in _stats(client, report.figures())])
 
 
-def _stats(call: Call, figures: Figures) -> list[tuple[bytes, bytes]]:
-    number, double = encode.integer, call.reply.double
+def _stats(client: Client, figures: Figures) -> list[tuple[bytes, bytes]]:
+    number, double = encode.integer, client.reply.double
     net = max(1, figures.used)
     waste = figures.resident - figures.allocated
     tables = [
         (
             b"db.%d" % each.database,
-            call.reply.map(
+            client.reply.map(
                 [
                     (bulk(b"overhead.hashtable.main"), number(each.keys_bytes)),
                     (bulk(b"overhead.hashtable.expires"), number(each.deadlines_bytes)),
@@ -67,9 +67,9 @@ def _stats(call: Call, figures: Figures) -> list[tuple[bytes, bytes]]:
     b"MEMORY|DOCTOR", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
 )  # fmt: skip
-def doctor(report: MemoryReport, call: Call, _argv: list[bytes]) -> bytes:
+def doctor(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Looks for problems with memory."""
-    return call.reply.verbatim(report.advice().encode())
+    return client.reply.verbatim(report.advice().encode())
 
 
 @command(
@@ -77,9 +77,9 @@ def doctor(report: MemoryReport, call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: blocks of the allocator",
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
 )  # fmt: skip
-def malloc_stats(call: Call, _argv: list[bytes]) -> bytes:
+def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the allocators' internal statistics."""
-    return call.reply.verbatim(memory.statistics().encode())
+    return client.reply.verbatim(memory.statistics().encode())
 
 
 @command(
@@ -87,7 +87,7 @@ def malloc_stats(call: Call, _argv: list[bytes]) -> bytes:
     complexity="O(N), N: blocks of the allocator",
     tips=["request_policy:all_shards", "response_policy:all_succeeded"],
 )  # fmt: skip
-def purge(_call: Call, _argv: list[bytes]) -> bytes:
+def purge(_client: Client, _argv: list[bytes]) -> bytes:
     """Gives memory that is free back to the system."""
     memory.purge()
     return OK
@@ -96,7 +96,7 @@ def purge(_call: Call, _argv: list[bytes]) -> bytes:
 @command(
     b"MEMORY|HELP", arity=2, group="server", since="4.0.0", flags=LOADING | STALE, complexity="O(1)",
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "MEMORY",

@@ -6,13 +6,12 @@ Source: https://redis.io/commands/migrate/; the texts of errors are those of Red
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.dispatch.blocking import Blocking
+from node.client.blocks import Block
+from node.client.client import Client
 from node.key_migration.service import Moving, Order
 from node.registry.args import integer, syntax_error
 from node.registry.keyspec import Index, KeyFlag, KeySpec, Keyword, Range
 from node.registry.spec import ACCESS, DELETE, RW, WRITE, command
-from node.client.call import Call
-from node.client.session import Block
 
 DEFAULT_TIMEOUT_MS = 1000
 _FLAGS = RW | ACCESS | DELETE
@@ -39,12 +38,12 @@ def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
         KeySpec(_FLAGS | KeyFlag.INCOMPLETE, Keyword(b"KEYS", -2), Range(-1)),
     ],
     find_keys=_find_keys, categories=["keyspace", "dangerous"], tips=["nondeterministic_output"],
-    needs=(Moving, Blocking),
+    needs=Moving,
     complexity="O(N), N: bytes of the values",
 )  # fmt: skip
-def migrate(moving: Moving, blocking: Blocking, call: Call, argv: list[bytes]) -> bytes | Block:
+def migrate(moving: Moving, client: Client, argv: list[bytes]) -> bytes | Block:
     """Moves keys to another server, or copies them there."""
-    return moving.begin(call, _order(argv), blocking.may_wait(call))
+    return moving.begin(client, _order(argv), client.may_block)
 
 
 def _order(argv: list[bytes]) -> Order:

@@ -6,7 +6,9 @@ Source: https://redis.io/commands/?name=module
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.base.tokens import quote
+from node.base.quoting import quote
+from node.client.client import Client
+from node.client.locality import may_use
 from node.config.config import Config
 from node.config.table import ENABLE_MODULE_COMMAND
 from node.modules.loader import ModuleError
@@ -14,8 +16,6 @@ from node.modules.service import Modules
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, command, container
 from node.resp.encode import OK
-from node.client.call import Call
-from node.client.locality import may_use
 
 _DENIED = (
     b'ERR MODULE command not allowed. If the enable-module-command option is set to "local", you can run it '
@@ -29,8 +29,8 @@ _CHANGES = ADMIN | NOSCRIPT | NO_ASYNC_LOADING
 container(b"MODULE", group="server", since="4.0.0", summary="Commands that manage modules.")
 
 
-def _check_allowed(config: Config, call: Call) -> None:
-    if not may_use(config[ENABLE_MODULE_COMMAND], call.session.address):
+def _check_allowed(config: Config, client: Client) -> None:
+    if not may_use(config[ENABLE_MODULE_COMMAND], client.address):
         raise CommandError(_DENIED)
 
 
@@ -46,9 +46,9 @@ def _load(modules: Modules, path: bytes, args: list[bytes], settings: dict[bytes
     b"MODULE|LOAD", arity=-3, group="server", since="4.0.0", flags=_CHANGES, complexity="O(1)",
     needs=(Config, Modules),
 )  # fmt: skip
-def load(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
+def load(config: Config, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Adds the commands of a module's file."""
-    _check_allowed(config, call)
+    _check_allowed(config, client)
     return _load(modules, argv[2], argv[3:], {})
 
 
@@ -56,9 +56,9 @@ def load(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> byt
     b"MODULE|LOADEX", arity=-3, group="server", since="7.0.0", flags=_CHANGES, complexity="O(1)",
     needs=(Config, Modules),
 )  # fmt: skip
-def loadex(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
+def loadex(config: Config, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Adds the commands of a module's file, with values for its settings."""
-    _check_allowed(config, call)
+    _check_allowed(config, client)
     settings: dict[bytes, bytes] = {}
     at = 3
     while at < len(argv) and argv[at].upper() == b"CONFIG":
@@ -77,9 +77,9 @@ def loadex(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> b
     b"MODULE|UNLOAD", arity=3, group="server", since="4.0.0", flags=_CHANGES, complexity="O(1)",
     needs=(Config, Modules),
 )  # fmt: skip
-def unload(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> bytes:
+def unload(config: Config, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Unloads a module and removes its commands."""
-    _check_allowed(config, call)
+    _check_allowed(config, client)
     try:
         modules.unload(argv[2])
     except ModuleError as refused:
@@ -91,13 +91,13 @@ def unload(config: Config, modules: Modules, call: Call, argv: list[bytes]) -> b
     b"MODULE|LIST", arity=2, group="server", since="4.0.0", flags=ADMIN | NOSCRIPT, needs=Modules,
     complexity="O(N), N: modules", tips=("nondeterministic_output_order",),
 )  # fmt: skip
-def list_(modules: Modules, call: Call, _argv: list[bytes]) -> bytes:
+def list_(modules: Modules, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the name and version of each module."""
-    return modules.listing(call.reply)
+    return modules.listing(client.reply)
 
 
 @command(b"MODULE|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)")
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""
     return help_reply(
         "MODULE",

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from node.client.client import Client
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, command, container
-from node.client.call import Call
 
 container(b"OBJECT", group="generic", since="2.2.3", summary="Commands that inspect keys.")
 
@@ -13,7 +13,7 @@ container(b"OBJECT", group="generic", since="2.2.3", summary="Commands that insp
     b"OBJECT|HELP", arity=2, group="generic", since="6.2.0", flags=LOADING | STALE, complexity="O(1)",
     categories=["keyspace"],
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply(
         "OBJECT",

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.persistence.child import Forks
 from node.persistence.saving import SaveError, Saving
 from node.registry.args import SYNTAX
 from node.registry.spec import ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE, command
 from node.resp.encode import OK, integer, simple
-from node.client.call import Call
 
 _IN_PROGRESS = b"ERR Background save already in progress"
 _ANOTHER_CHILD = (
@@ -21,7 +21,7 @@ _ANOTHER_CHILD = (
     b"SAVE", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI,
     complexity="O(N), N: keys", needs=Saving,
 )  # fmt: skip
-def save(saving: Saving, _call: Call, _argv: list[bytes]) -> bytes:
+def save(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk, blocking all clients."""
     if saving.in_progress:
         raise CommandError(_IN_PROGRESS)
@@ -36,7 +36,7 @@ def save(saving: Saving, _call: Call, _argv: list[bytes]) -> bytes:
     b"BGSAVE", arity=-1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
     complexity="O(1)", needs=(Saving, Forks),
 )  # fmt: skip
-def bgsave(saving: Saving, forks: Forks, call: Call, argv: list[bytes]) -> bytes:
+def bgsave(saving: Saving, forks: Forks, client: Client, argv: list[bytes]) -> bytes:
     """Saves the data set to disk in the background."""
     operation = argv[1].upper() if len(argv) == 2 else b""
     if len(argv) > 1 and operation not in (b"SCHEDULE", b"CANCEL"):
@@ -46,7 +46,7 @@ def bgsave(saving: Saving, forks: Forks, call: Call, argv: list[bytes]) -> bytes
     schedule = operation == b"SCHEDULE"
     if saving.in_progress:
         raise CommandError(_IN_PROGRESS)
-    in_unit = call.session.deny_blocking  # half of a transaction must not be saved
+    in_unit = client.in_unit  # half of a transaction must not be saved
     if forks.kind or in_unit:
         if not schedule and not in_unit:
             raise CommandError(_ANOTHER_CHILD)
@@ -72,6 +72,6 @@ def _cancel(saving: Saving) -> bytes:
     b"LASTSAVE", arity=1, group="server", since="1.0.0", flags=LOADING | STALE | FAST,
     categories=("admin", "dangerous"), complexity="O(1)", tips=("nondeterministic_output",), needs=Saving,
 )  # fmt: skip
-def lastsave(saving: Saving, _call: Call, _argv: list[bytes]) -> bytes:
+def lastsave(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the Unix time of the last successful save, in seconds."""
     return integer(saving.last_save_s)

@@ -11,14 +11,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from node.base.errors import CommandError
+from node.client.client import Client, ReplyMode
 from node.dispatch.pubsub import PubSub
 from node.registry.help import help_reply
-from node.registry.keyspec import KeyFlag, key, keys
+from node.registry.keyspec import KeyFlag, keys
 from node.registry.spec import (
     DENYOOM,
-    FAST,
     LOADING,
-    MAY_REPLICATE,
     NOSCRIPT,
     PUBSUB,
     STALE,
@@ -26,24 +25,20 @@ from node.registry.spec import (
     container,
 )
 from node.resp.encode import array, bulk, integer
-from node.client.call import Call
-from node.client.session import ReplyMode
 from node.values.glob import compile_glob
 
 _UNSUBSCRIBE = PUBSUB | NOSCRIPT | LOADING | STALE
 _SUBSCRIBE = _UNSUBSCRIBE | DENYOOM
-_PUBLISH = PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE
 _LOOK = PUBSUB | LOADING | STALE
 
 container(b"PUBSUB", group="pubsub", since="2.8.0", summary="Commands that inspect subscriptions.")
 
 
-def _pushed(call: Call, confirmations: bytes) -> bytes:
+def _pushed(client: Client, confirmations: bytes) -> bytes:
     """The reply of a command that answers with pushes."""
-    session = call.session
-    if session.reply_mode is ReplyMode.ON or session.deny_blocking:
+    if client.reply_mode is ReplyMode.ON or client.in_unit:
         return confirmations
-    session.transport.send(confirmations)
+    client.send(confirmations)
     return b""
 
 
@@ -54,18 +49,18 @@ def _pushed(call: Call, confirmations: bytes) -> bytes:
     b"SUBSCRIBE", arity=-2, group="pubsub", since="2.0.0", flags=_SUBSCRIBE, needs=PubSub,
     complexity="O(N), N: channels",
 )  # fmt: skip
-def subscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
+def subscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
     """Subscribes to channels."""
-    return _pushed(call, b"".join([pubsub.subscribe(call.session, name) for name in argv[1:]]))
+    return _pushed(client, b"".join([pubsub.subscribe(client, name) for name in argv[1:]]))
 
 
 @command(
     b"PSUBSCRIBE", arity=-2, group="pubsub", since="2.0.0", flags=_SUBSCRIBE, needs=PubSub,
     complexity="O(N), N: patterns",
 )  # fmt: skip
-def psubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
+def psubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
     """Subscribes to all channels that match some patterns."""
-    return _pushed(call, b"".join([pubsub.subscribe_pattern(call.session, name) for name in argv[1:]]))
+    return _pushed(client, b"".join([pubsub.subscribe_pattern(client, name) for name in argv[1:]]))
 
 
 @command(
@@ -73,29 +68,29 @@ def psubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     keys=[keys(1, KeyFlag.NOT_KEY)],
     complexity="O(N), N: channels",
 )  # fmt: skip
-def ssubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
+def ssubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
     """Subscribes to channels of this shard."""
-    if call.session.deny_blocking:
+    if client.in_unit:
         raise CommandError(b"ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
-    return _pushed(call, b"".join([pubsub.subscribe_shard(call.session, name) for name in argv[1:]]))
+    return _pushed(client, b"".join([pubsub.subscribe_shard(client, name) for name in argv[1:]]))
 
 
 @command(
     b"UNSUBSCRIBE", arity=-1, group="pubsub", since="2.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
     complexity="O(N), N: channels",
 )  # fmt: skip
-def unsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
+def unsubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
     """Unsubscribes from the given channels, or from all channels."""
-    return _pushed(call, pubsub.unsubscribe(call.session, argv[1:]))
+    return _pushed(client, pubsub.unsubscribe(client, argv[1:]))
 
 
 @command(
     b"PUNSUBSCRIBE", arity=-1, group="pubsub", since="2.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
     complexity="O(N), N: patterns",
 )  # fmt: skip
-def punsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
+def punsubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
     """Unsubscribes from the given patterns, or from all patterns."""
-    return _pushed(call, pubsub.unsubscribe_patterns(call.session, argv[1:]))
+    return _pushed(client, pubsub.unsubscribe_patterns(client, argv[1:]))
 
 
 @command(
@@ -103,31 +98,12 @@ def punsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
     keys=[keys(1, KeyFlag.NOT_KEY)],
     complexity="O(N), N: channels",
 )  # fmt: skip
-def sunsubscribe(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
+def sunsubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
     """Unsubscribes from the given shard channels, or from all shard channels."""
-    return _pushed(call, pubsub.unsubscribe_shard(call.session, argv[1:]))
+    return _pushed(client, pubsub.unsubscribe_shard(client, argv[1:]))
 
 
 # Publishing
-
-
-@command(
-    b"PUBLISH", arity=3, group="pubsub", since="2.0.0", flags=_PUBLISH, needs=PubSub,
-    complexity="O(N + M), N: subscribers, M: patterns that may match",
-)  # fmt: skip
-def publish(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Sends a message to a channel's subscribers; returns how many got it here."""
-    return integer(pubsub.publish(call.session, argv[1], argv[2]))
-
-
-@command(
-    b"SPUBLISH", arity=3, group="pubsub", since="7.0.0", flags=_PUBLISH, needs=PubSub,
-    keys=[key(1, KeyFlag.NOT_KEY)],
-    complexity="O(N), N: subscribers",
-)  # fmt: skip
-def spublish(pubsub: PubSub, call: Call, argv: list[bytes]) -> bytes:
-    """Sends a message to a channel's subscribers within its shard."""
-    return integer(pubsub.publish(call.session, argv[1], argv[2], sharded=True))
 
 
 # PUBSUB
@@ -148,7 +124,7 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
     b"PUBSUB|CHANNELS", arity=-2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
     complexity="O(N), N: channels with subscribers",
 )  # fmt: skip
-def channels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
+def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the channels that clients are subscribed to, all or those that match a pattern."""
     return _matching(pubsub.channels(), argv)
 
@@ -157,7 +133,7 @@ def channels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     b"PUBSUB|SHARDCHANNELS", arity=-2, group="pubsub", since="7.0.0", flags=_LOOK, needs=PubSub,
     complexity="O(N), N: channels with subscribers",
 )  # fmt: skip
-def shardchannels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
+def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the shard channels that clients are subscribed to, all or those that match a pattern."""
     return _matching(pubsub.shard_channels(), argv)
 
@@ -166,7 +142,7 @@ def shardchannels(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     b"PUBSUB|NUMSUB", arity=-2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
     complexity="O(N), N: channels",
 )  # fmt: skip
-def numsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
+def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the channels."""
     counts = [(bulk(name), integer(pubsub.subscriber_count(name))) for name in argv[2:]]
     return array([part for pair in counts for part in pair])
@@ -176,7 +152,7 @@ def numsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     b"PUBSUB|SHARDNUMSUB", arity=-2, group="pubsub", since="7.0.0", flags=_LOOK, needs=PubSub,
     complexity="O(N), N: channels",
 )  # fmt: skip
-def shardnumsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
+def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the shard channels."""
     counts = [(bulk(name), integer(pubsub.shard_subscriber_count(name))) for name in argv[2:]]
     return array([part for pair in counts for part in pair])
@@ -186,7 +162,7 @@ def shardnumsub(pubsub: PubSub, _call: Call, argv: list[bytes]) -> bytes:
     b"PUBSUB|NUMPAT", arity=2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
     complexity="O(1)",
 )  # fmt: skip
-def numpat(pubsub: PubSub, _call: Call, _argv: list[bytes]) -> bytes:
+def numpat(pubsub: PubSub, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns how many different patterns clients are subscribed to."""
     return integer(pubsub.pattern_count)
 
@@ -194,7 +170,7 @@ def numpat(pubsub: PubSub, _call: Call, _argv: list[bytes]) -> bytes:
 @command(
     b"PUBSUB|HELP", arity=2, group="pubsub", since="6.2.0", flags=LOADING | STALE, complexity="O(1)",
 )  # fmt: skip
-def help_(_call: Call, _argv: list[bytes]) -> bytes:
+def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply("PUBSUB", _HELP)
 

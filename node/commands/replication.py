@@ -6,13 +6,14 @@ import re
 
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
+from node.client.blocks import Block
+from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
 from node.config.config import Config
 from node.registry.args import NOT_INTEGER, SYNTAX, bounded, integer
 from node.registry.spec import (
     ADMIN,
-    ALLOW_BUSY,
     BLOCKING,
     FAST,
     LOADING,
@@ -26,8 +27,6 @@ from node.replication.failover import FailoverOptions
 from node.replication.info import role_reply
 from node.replication.service import Replication
 from node.resp.encode import OK
-from node.client.call import Call
-from node.client.session import Block
 
 _FOLLOW = ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING
 _SYNC = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI
@@ -36,55 +35,54 @@ _UNPRINTABLE = re.compile(rb"[\x00-\x20\x7f]")  # the address gets into INFO and
 _LONG_MAX = 2**63 - 1
 
 
-def _follow(replication: Replication, config: Config, call: Call, argv: list[bytes]) -> bytes:
+def _follow(replication: Replication, config: Config, client: Client, argv: list[bytes]) -> bytes:
     if config[directives.CLUSTER_ENABLED]:
         raise CommandError(b"ERR REPLICAOF not allowed in cluster mode.")
     if replication.failover.active:
         raise CommandError(b"ERR REPLICAOF not allowed while failing over.")
     if (argv[1].lower(), argv[2].lower()) == (b"no", b"one"):
         config.store(directives.REPLICAOF, None)
-        replication.stop_following(_client(call))
+        replication.stop_following(_client(client))
         return OK
-    if call.session.is_replica:
+    if client.is_replica:
         raise CommandError(b"ERR Command is not valid when client is a replica.")
     port = parse_integer(argv[2])
     if port is None or not 0 <= port <= 65535:
         raise CommandError(b"ERR Invalid master port")
     host = argv[1].decode("utf-8", "surrogateescape")
-    if not replication.follow_for(host, port, _client(call)):
+    if not replication.follow_for(host, port, _client(client)):
         return b"+OK Already connected to specified master\r\n"
     config.store(directives.REPLICAOF, (host, port))
     return OK
 
 
-def _client(call: Call) -> str:
-    session = call.session
-    return f"id={session.id} addr={session.address.decode()}"
+def _client(client: Client) -> str:
+    return f"id={client.id} addr={client.address.decode()}"
 
 
 @command(
     b"REPLICAOF", arity=3, group="server", since="5.0.0", flags=_FOLLOW, needs=(Replication, Config),
     complexity="O(1)",
 )  # fmt: skip
-def replicaof(replication: Replication, config: Config, call: Call, argv: list[bytes]) -> bytes:
+def replicaof(replication: Replication, config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Makes this node a replica of another one, or with NO ONE a primary."""
-    return _follow(replication, config, call, argv)
+    return _follow(replication, config, client, argv)
 
 
 @command(
     b"SLAVEOF", arity=3, group="server", since="1.0.0", flags=_FOLLOW, needs=(Replication, Config),
     complexity="O(1)", replaced_by="`REPLICAOF`", deprecated_since="5.0.0",
 )  # fmt: skip
-def slaveof(replication: Replication, config: Config, call: Call, argv: list[bytes]) -> bytes:
+def slaveof(replication: Replication, config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Makes this node a replica of another one, or with NO ONE a primary."""
-    return _follow(replication, config, call, argv)
+    return _follow(replication, config, client, argv)
 
 
 @command(
     b"FAILOVER", arity=-1, group="server", since="6.2.0", flags=ADMIN | NOSCRIPT | STALE,
     needs=(Replication, Config), complexity="O(1)",
 )  # fmt: skip
-def failover(replication: Replication, config: Config, _call: Call, argv: list[bytes]) -> bytes:
+def failover(replication: Replication, config: Config, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this primary swap roles with one of its replicas."""
     if config[directives.CLUSTER_ENABLED]:
         raise CommandError(b"ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.")
@@ -123,7 +121,7 @@ def _failover_options(argv: list[bytes]) -> FailoverOptions:
     b"ROLE", arity=1, group="server", since="2.8.12", flags=NOSCRIPT | LOADING | STALE | FAST,
     needs=Replication, categories=["admin", "dangerous"], complexity="O(1)",
 )  # fmt: skip
-def role(replication: Replication, _call: Call, _argv: list[bytes]) -> bytes:
+def role(replication: Replication, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the role of this node in replication."""
     return role_reply(replication)
 
@@ -133,7 +131,7 @@ def role(replication: Replication, _call: Call, _argv: list[bytes]) -> bytes:
     categories=["connection"], tips=("request_policy:all_shards", "response_policy:agg_min"),
     complexity="O(1)",
 )  # fmt: skip
-def wait(replication: Replication, call: Call, argv: list[bytes]) -> bytes | Block:
+def wait(replication: Replication, client: Client, argv: list[bytes]) -> bytes | Block:
     """Waits until replicas have acknowledged the writes of this connection; returns how many have."""
     if not replication.is_primary:
         raise CommandError(
@@ -144,63 +142,51 @@ def wait(replication: Replication, call: Call, argv: list[bytes]) -> bytes | Blo
     timeout_ms = integer(argv[2], b"ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise CommandError(b"ERR timeout is negative")
-    if timeout_ms > _LONG_MAX - call.now_ms:
+    if timeout_ms > _LONG_MAX - client.now_ms:
         raise CommandError(b"ERR timeout is out of range")
-    deadline_ms = call.now_ms + timeout_ms if timeout_ms else None
-    return replication.wait(call.session, count, deadline_ms)
+    deadline_ms = client.now_ms + timeout_ms if timeout_ms else None
+    return replication.wait(client, count, deadline_ms)
 
 
 @command(b"PSYNC", arity=-3, group="server", since="2.8.0", flags=_SYNC, needs=Replication)
-def psync(replication: Replication, call: Call, argv: list[bytes]) -> bytes:
+def psync(replication: Replication, client: Client, argv: list[bytes]) -> bytes:
     """Starts replication to the calling node, from an offset if possible."""
     offset = parse_integer(argv[2])
     if offset is None:
         raise CommandError(NOT_INTEGER)
-    if len(argv) > 3 and argv[3].upper() == b"FAILOVER" and not call.session.is_replica:
-        replication.give_way(call.session, argv[1])
-    replication.serve(call.session, argv[1], offset)
+    if len(argv) > 3 and argv[3].upper() == b"FAILOVER" and not client.is_replica:
+        replication.give_way(client, argv[1])
+    replication.serve(client, argv[1], offset)
     return b""
 
 
 @command(b"SYNC", arity=1, group="server", since="1.0.0", flags=_SYNC, needs=Replication)
-def sync(replication: Replication, call: Call, _argv: list[bytes]) -> bytes:
+def sync(replication: Replication, client: Client, _argv: list[bytes]) -> bytes:
     """Starts replication to the calling node, as requested by versions before Redis 2.8."""
-    replication.serve(call.session, None, -1)
+    replication.serve(client, None, -1)
     return b""
 
 
-@command(
-    b"REPLCONF", arity=-1, group="server", since="3.0.0", needs=(Replication, ClusterAccess),
-    complexity="O(1)",
-    flags=ADMIN | NOSCRIPT | LOADING | STALE | ALLOW_BUSY,
-)  # fmt: skip
-def replconf(replication: Replication, access: ClusterAccess, call: Call, argv: list[bytes]) -> bytes:
-    """An internal command that configures a replication link."""
-    if len(argv) % 2 == 0:
-        raise CommandError(SYNTAX)
-    session = call.session
+def configure_link(
+    replication: Replication, access: ClusterAccess, client: Client, argv: list[bytes]
+) -> bytes:
+    """The options of REPLCONF, except for ACK."""
     for name, value in zip(argv[1::2], argv[2::2], strict=True):
         option = name.lower()
-        if option == b"ack":
-            offset = parse_integer(value)
-            synced = parse_integer(argv[4]) if len(argv) > 4 and argv[3].lower() == b"fack" else None
-            if offset is not None:
-                replication.primary.acknowledged(session, offset, synced)
-            return b""
         if option == b"getack":
             replication.follower.acknowledge(synced=value == b"AOF")
             return b""
         if option == b"set-cluster-node-id":
             if value.decode("latin-1") not in access.cluster.core.state.members:
                 raise CommandError(b"ERR Unknown node %b" % value[:128])
-            replication.primary.replicas.of(session).node_id = value
+            replication.primary.replicas.of(client).node_id = value
         else:
-            _describe(replication, call, option, name, value)
+            _describe(replication, client, option, name, value)
     return OK
 
 
-def _describe(replication: Replication, call: Call, option: bytes, name: bytes, value: bytes) -> None:
-    replica = replication.primary.replicas.of(call.session)
+def _describe(replication: Replication, client: Client, option: bytes, name: bytes, value: bytes) -> None:
+    replica = replication.primary.replicas.of(client)
     if option == b"listening-port":
         replica.port = integer(value)
     elif option == b"ip-address":

@@ -6,74 +6,20 @@ Source: https://redis.io/commands/?group=scripting
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.registry.help import help_reply
-from node.registry.keyspec import counted_keys
 from node.registry.spec import (
-    ACCESS,
     ALLOW_BUSY,
     LOADING,
-    MAY_REPLICATE,
-    NO_MANDATORY_KEYS,
     NOSCRIPT,
-    READONLY,
-    RO,
-    RW,
-    SKIP_MONITOR,
     STALE,
-    UPDATE,
     command,
     container,
 )
 from node.resp.encode import OK, ONE, ZERO, array, bulk
 from node.scripting.service import Scripting
-from node.client.call import Call
 
 _CATEGORIES = ("scripting",)
-_RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
-_WRITES = _RUNS | MAY_REPLICATE
-_READS = _RUNS | READONLY
-_COST = "Depends on the script"
-_WORST = "We cannot tell how the keys will be used so we assume the worst, "
-_RW_KEYS = [counted_keys(2, RW | ACCESS | UPDATE, _WORST + "RW and UPDATE")]
-_RO_KEYS = [counted_keys(2, RO | ACCESS, _WORST + "RO and ACCESS")]
-
-
-@command(
-    b"EVAL", arity=-3, group="scripting", since="2.6.0", flags=_WRITES, keys=_RW_KEYS, complexity=_COST,
-    categories=_CATEGORIES, needs=Scripting,
-)  # fmt: skip
-def eval_(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Runs a script in Lua."""
-    return scripting.eval(call.session, argv, read_only=False)
-
-
-@command(
-    b"EVAL_RO", arity=-3, group="scripting", since="7.0.0", flags=_READS, keys=_RO_KEYS, complexity=_COST,
-    categories=_CATEGORIES, needs=Scripting,
-)  # fmt: skip
-def eval_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Runs a script in Lua that may not write."""
-    return scripting.eval(call.session, argv, read_only=True)
-
-
-@command(
-    b"EVALSHA", arity=-3, group="scripting", since="2.6.0", flags=_WRITES, complexity=_COST,
-    keys=[counted_keys(2, RW | ACCESS | UPDATE)], categories=_CATEGORIES, needs=Scripting,
-)  # fmt: skip
-def evalsha(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Runs a script that the node knows, by its SHA-1."""
-    return scripting.evalsha(call.session, argv, read_only=False)
-
-
-@command(
-    b"EVALSHA_RO", arity=-3, group="scripting", since="7.0.0", flags=_READS, complexity=_COST,
-    keys=[counted_keys(2, RO | ACCESS)], categories=_CATEGORIES, needs=Scripting,
-)  # fmt: skip
-def evalsha_ro(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
-    """Runs a known script that may not write, by its SHA-1."""
-    return scripting.evalsha(call.session, argv, read_only=True)
-
-
 container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands that manage Lua scripts.")
 
 
@@ -82,7 +28,7 @@ container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands that ma
     complexity="O(N), N: bytes of the script",
     tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting,
 )  # fmt: skip
-def script_load(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
+def script_load(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Keeps a script without running it; returns its SHA-1."""
     return bulk(scripting.load_script(argv[2]))
 
@@ -92,7 +38,7 @@ def script_load(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
     complexity="O(N), N: scripts",
     tips=("request_policy:all_shards", "response_policy:agg_logical_and"), needs=Scripting,
 )  # fmt: skip
-def script_exists(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
+def script_exists(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Returns for each SHA-1 whether the node knows such a script."""
     return array([ONE if name.lower() in scripting.scripts.by_name else ZERO for name in argv[2:]])
 
@@ -102,7 +48,7 @@ def script_exists(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes
     complexity="O(N), N: scripts",
     tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting,
 )  # fmt: skip
-def script_flush(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
+def script_flush(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Makes the node forget all scripts."""
     if len(argv) > 3 or (len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC")):
         raise CommandError(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
@@ -113,7 +59,7 @@ def script_flush(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
 def declare_kill(name: bytes, since: str, summary: str, *, wants_function: bool) -> None:
     """Declares SCRIPT KILL or FUNCTION KILL; each refuses to kill what the other is for."""
 
-    def kill(scripting: Scripting, _call: Call, _argv: list[bytes]) -> bytes:
+    def kill(scripting: Scripting, _client: Client, _argv: list[bytes]) -> bytes:
         scripting.runs.kill(wants_function)
         return OK
 
@@ -134,7 +80,7 @@ declare_kill(
     b"SCRIPT|SHOW", arity=3, group="scripting", since="8.0.0", flags=NOSCRIPT | STALE, categories=_CATEGORIES,
     complexity="O(1).", needs=Scripting,
 )  # fmt: skip
-def script_show(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
+def script_show(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Shows the text of a server-side Lua script in the script cache."""
     script = scripting.scripts.by_name.get(argv[2].lower())
     if script is None:
@@ -146,15 +92,15 @@ def script_show(scripting: Scripting, _call: Call, argv: list[bytes]) -> bytes:
     b"SCRIPT|DEBUG", arity=3, group="scripting", since="3.2.0", flags=NOSCRIPT, categories=_CATEGORIES,
     complexity="O(1)", needs=Scripting,
 )  # fmt: skip
-def script_debug(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
+def script_debug(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether this client's next script runs under the debugger."""
     mode = argv[2].upper()
     if mode not in (b"YES", b"SYNC", b"NO"):
         raise CommandError(b"ERR Use SCRIPT DEBUG YES/SYNC/NO")
     if mode == b"NO":
-        scripting.debugger.forget(call.session)
+        scripting.debugger.forget(client)
     else:
-        scripting.debugger.want(call.session, keeps=mode == b"SYNC")
+        scripting.debugger.want(client, keeps=mode == b"SYNC")
     return OK
 
 
@@ -162,7 +108,7 @@ def script_debug(scripting: Scripting, call: Call, argv: list[bytes]) -> bytes:
     b"SCRIPT|HELP", arity=2, group="scripting", since="5.0.0", flags=LOADING | STALE, categories=_CATEGORIES,
     complexity="O(1)",
 )  # fmt: skip
-def script_help(_call: Call, _argv: list[bytes]) -> bytes:
+def script_help(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""
     return help_reply(
         "SCRIPT",

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
-
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, LAZYFREE_LAZY_USER_FLUSH
@@ -27,11 +27,9 @@ from node.registry.spec import (
     WRITE,
     command,
 )
-from node.resp.encode import OK, bulks, error
+from node.resp.encode import OK, error
 from node.scripting.service import Scripting
 from node.server.shutdown import Lifecycle, ShutdownOptions
-from node.client.call import Call
-from node.client.session import Block
 from node.values.shoal_art import draw
 
 _KEYSPACE = ("keyspace",)
@@ -45,9 +43,9 @@ SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
     complexity="O(N), N: keys", needs=(Disposal, Config),
 )  # fmt: skip
-def flushdb(disposal: Disposal, config: Config, call: Call, argv: list[bytes]) -> bytes:
+def flushdb(disposal: Disposal, config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Removes all keys from the selected database."""
-    _flush(call, [call.db], argv, disposal, config)
+    _flush(client, [client.db], argv, disposal, config)
     return OK
 
 
@@ -55,9 +53,9 @@ def flushdb(disposal: Disposal, config: Config, call: Call, argv: list[bytes]) -
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
     complexity="O(N), N: keys", needs=(Disposal, Config, Saving),
 )  # fmt: skip
-def flushall(disposal: Disposal, config: Config, saving: Saving, call: Call, argv: list[bytes]) -> bytes:
+def flushall(disposal: Disposal, config: Config, saving: Saving, client: Client, argv: list[bytes]) -> bytes:
     """Empties every database."""
-    _flush(call, call.databases, argv, disposal, config)
+    _flush(client, client.databases, argv, disposal, config)
     saving.flushed()
     return OK
 
@@ -71,11 +69,11 @@ def flushes_later(config: Config, words: list[bytes]) -> bool:
 
 
 def _flush(
-    call: Call, databases: list[Database], argv: list[bytes], disposal: Disposal, config: Config
+    client: Client, databases: list[Database], argv: list[bytes], disposal: Disposal, config: Config
 ) -> None:
     """Empties databases. The flush is propagated even if they were already empty."""
     later = flushes_later(config, argv[1:])
-    for expect in call.changes.on_flush:
+    for expect in client.changes.on_flush:
         expect()
     for database in databases:
         if database.count:  # most of 16 databases have never held a key
@@ -84,7 +82,7 @@ def _flush(
                 disposal.take(held)
             else:
                 drop_all(held)
-        call.changes.log.append((EventClass.DATABASE, b"flushdb", b"", database.index))
+        client.changes.log.append((EventClass.DATABASE, b"flushdb", b"", database.index))
 
 
 @command(
@@ -92,45 +90,35 @@ def _flush(
     complexity="O(N), N: clients that watch keys or are blocked on them",
     needs=Config,
 )  # fmt: skip
-def swapdb(config: Config, call: Call, argv: list[bytes]) -> bytes:
+def swapdb(config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Exchanges the contents of two databases."""
     if config[CLUSTER_ENABLED]:
         raise CommandError(b"ERR SWAPDB is not allowed in cluster mode")
     first = int32(argv[1], b"ERR invalid first DB index")
     second = int32(argv[2], b"ERR invalid second DB index")
-    if not all(0 <= index < len(call.databases) for index in (first, second)):
+    if not all(0 <= index < len(client.databases) for index in (first, second)):
         raise CommandError(b"ERR DB index is out of range")
     if first == second:
-        call.changes.log.append(
+        client.changes.log.append(
             (EventClass.GENERIC, b"", b"", first)
         )  # it is propagated, and touches nothing
         return OK
-    call.databases[first].swap_contents(call.databases[second])
+    client.databases[first].swap_contents(client.databases[second])
     for index in (first, second):
-        call.changes.log.append((EventClass.DATABASE, b"swapdb", b"", index))
+        client.changes.log.append((EventClass.DATABASE, b"swapdb", b"", index))
     return OK
 
 
-@command(
-    b"TIME", arity=1, group="server", since="2.6.0", flags=LOADING | STALE | FAST, complexity="O(1)",
-    tips=("nondeterministic_output",),
-)  # fmt: skip
-def time_(_call: Call, _argv: list[bytes]) -> bytes:
-    """Returns the server's time: Unix seconds, and the microseconds of the second."""
-    seconds, micros = divmod(time.time_ns() // 1000, 1_000_000)
-    return bulks((b"%d" % seconds, b"%d" % micros))
-
-
 @command(b"LOLWUT", arity=-1, group="server", since="5.0.0", flags=READONLY | FAST)
-def lolwut(call: Call, argv: list[bytes]) -> bytes:
+def lolwut(client: Client, argv: list[bytes]) -> bytes:
     """Draws a different shoal each time, and shows the version."""
     words = argv[1:]
     if len(words) >= 2 and words[0].upper() == b"VERSION":
         integer(words[1])  # selects the artwork in Redis; we have only one
         words = words[2:]
     sizes = [integer(word) for word in words[:2]]
-    drawing = draw(call.now_ms, *sizes)
-    return call.reply.verbatim(
+    drawing = draw(client.now_ms, *sizes)
+    return client.reply.verbatim(
         f"{drawing}\nShoal ver. {SHOAL_VERSION}, Redis ver. {REDIS_VERSION}\n".encode()
     )
 
@@ -145,7 +133,7 @@ def shutdown(
     clients: Clients,
     scripting: Scripting,
     config: Config,
-    call: Call,
+    client: Client,
     argv: list[bytes],
 ) -> bytes | Block:
     """Shuts the server down, or aborts a shutdown that is waiting for replicas."""
@@ -163,10 +151,9 @@ def shutdown(
     save = True if b"SAVE" in words else False if b"NOSAVE" in words else None
     if scripting.runs.current is not None and save is not False:
         raise CommandError(scripting.runs.busy_text())  # half of what the script writes would be saved
-    session = call.session
 
     def answer() -> None:
-        clients.unblock(session, error(SHUTDOWN_FAILED))
+        clients.unblock(client, error(SHUTDOWN_FAILED))
 
     def forget() -> None:
         if answer in lifecycle.on_failure:

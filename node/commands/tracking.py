@@ -6,14 +6,14 @@ Source: https://redis.io/commands/client-tracking/ and its neighbours.
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.client.client import Client
+from node.client.modes import Tracked
 from node.client.registry import Clients
 from node.dispatch.tracking import Tracking
 from node.registry.args import SYNTAX, integer
 from node.registry.spec import LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
-from node.client.call import Call
-from node.client.tracked import Tracked
 
 _FLAGS = NOSCRIPT | LOADING | STALE
 _CONNECTION = ("connection",)
@@ -23,14 +23,14 @@ _CONNECTION = ("connection",)
     b"CLIENT|TRACKING", arity=-3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: prefixes", needs=(Tracking, Clients),
 )  # fmt: skip
-def tracking(tracking: Tracking, clients: Clients, call: Call, argv: list[bytes]) -> bytes:
+def tracking(tracking: Tracking, clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Turns invalidation messages for client-side caching on or off."""
     wanted = _options(clients, argv[3:])
     mode = argv[2].upper()
     if mode == b"ON":
-        tracking.enable(call.session, wanted)
+        tracking.enable(client, wanted)
     elif mode == b"OFF":
-        tracking.disable(call.session)
+        tracking.disable(client)
     else:
         raise CommandError(SYNTAX)
     return OK
@@ -57,7 +57,7 @@ def _options(clients: Clients, words: list[bytes]) -> Tracked:
             raise CommandError(b"ERR A client can only redirect to a single other client")
         else:
             wanted.redirect_id = integer(value)
-            if wanted.redirect_id not in clients.sessions:
+            if wanted.redirect_id not in clients.by_id:
                 raise CommandError(b"ERR The client ID you want redirect to does not exist")
     return wanted
 
@@ -66,9 +66,9 @@ def _options(clients: Clients, words: list[bytes]) -> Tracked:
     b"CLIENT|CACHING", arity=3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def caching(call: Call, argv: list[bytes]) -> bytes:
+def caching(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether the keys read by the next command or transaction are tracked."""
-    tracked, mode = call.session.tracked, argv[2].upper()
+    tracked, mode = client.tracked, argv[2].upper()
     if tracked is None:
         raise CommandError(
             b"ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT "
@@ -81,7 +81,6 @@ def caching(call: Call, argv: list[bytes]) -> bytes:
     if mode == b"NO" and not tracked.opts_out:
         raise CommandError(b"ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
     tracked.caching = True
-    call.session.update_guard()
     return OK
 
 
@@ -89,9 +88,9 @@ def caching(call: Call, argv: list[bytes]) -> bytes:
     b"CLIENT|GETREDIR", arity=2, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def getredir(call: Call, _argv: list[bytes]) -> bytes:
+def getredir(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the client ID that invalidations are redirected to: 0 if none, -1 if tracking is off."""
-    return number(_redirect_id(call.session.tracked))
+    return number(_redirect_id(client.tracked))
 
 
 def _redirect_id(tracked: Tracked | None) -> int:
@@ -102,15 +101,15 @@ def _redirect_id(tracked: Tracked | None) -> int:
     b"CLIENT|TRACKINGINFO", arity=2, group="connection", since="6.2.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(1)",
 )  # fmt: skip
-def trackinginfo(call: Call, _argv: list[bytes]) -> bytes:
+def trackinginfo(client: Client, _argv: list[bytes]) -> bytes:
     """Describes how this connection's reads are tracked."""
-    tracked = call.session.tracked
+    tracked = client.tracked
     fields = [
-        (bulk(b"flags"), call.reply.set_of_bulks(_flags(tracked))),
+        (bulk(b"flags"), client.reply.set_of_bulks(_flags(tracked))),
         (bulk(b"redirect"), number(_redirect_id(tracked))),
         (bulk(b"prefixes"), bulks(tracked.prefixes if tracked is not None else ())),
     ]
-    return call.reply.map(fields)
+    return client.reply.map(fields)
 
 
 def _flags(tracked: Tracked | None) -> list[bytes]:

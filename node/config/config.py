@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from node.base.errors import CommandError
-from node.observe.info_text import Item
 from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten
 from node.config.table import BY_NAME, CLUSTER_ENABLED, DIR, REPLICAOF, TABLE
+from node.observe.info_text import Item
 from node.values.glob import compile_glob
 
 T = TypeVar("T")

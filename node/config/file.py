@@ -14,8 +14,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from node.base.quoting import quote
 from node.base.text_files import TextError, decoded
-from node.base.tokens import quote, split_words
+from node.base.tokens import split_words
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.lines import FILE_ONLY, split_line

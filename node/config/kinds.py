@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 
 from node.base.integers import parse_integer
-from node.base.tokens import quote
+from node.base.quoting import quote
 from node.config.directive import ConfigError, FileLine, Kind
 
 INT_MAX = 2**31 - 1

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple, TypeAlias
 
-from node.base.tokens import quote
+from node.base.quoting import quote
 from node.config.directive import ConfigError, FileLine, Kind
 from node.config.kinds import INT_MAX, LONG_MAX, format_memory, parse_memory
 

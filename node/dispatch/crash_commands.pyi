@@ -1,11 +1,4 @@
-from typing import Any
+from node.dispatch.dispatcher import Dispatcher
 
-from node.compiled.plane import Plane
-
-def watch(
-    planes: list[Plane],
-    requests: list[tuple[Any, list[bytes]]],
-    command_class: type,
-    with_secrets: tuple[bytes, ...],
-) -> None: ...
+def watch(dispatcher: Dispatcher, with_secrets: tuple[bytes, ...]) -> None: ...
 def hide_arguments(hides: bool) -> None: ...

@@ -1,8 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Notifies tracking clients of changed keys: the clients that cached a key, and those in BCAST mode.
 
-`node.dispatch.tracking` explains the design. The plane calls `concerns` for each change, so that tracking by
-one client does not force other clients' writes onto a slower path.
+`node.dispatch.tracking` explains the design.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -10,10 +9,10 @@ from cpython.dict cimport PyDict_GetItem
 from cpython.list cimport PyList_GET_SIZE
 from cpython.object cimport PyObject
 
+from node.client.modes cimport Tracked
 from node.dispatch.tracked_keys cimport TrackedKeys
 from node.engine.request cimport Change
 
-from node.engine.events import EventClass
 from node.resp.encode import RESP2, RESP3, bulk, bulks, integer
 
 CHANNEL = b"__redis__:invalidate"
@@ -21,24 +20,20 @@ CHANNEL = b"__redis__:invalidate"
 cdef bytes _PUSH = b">2\r\n" + bulk(b"invalidate")
 cdef bytes _MESSAGE = b"*3\r\n" + bulk(b"message") + bulk(CHANNEL)
 cdef bytes _OF_ALL = _PUSH + RESP3.null
-cdef object _resp3 = RESP3
 
 # Events that affect only a stream's groups: reading the stream itself gives the same result as before.
 cdef frozenset _SILENT = frozenset(
     (b"", b"xgroup-createconsumer", b"xgroup-delconsumer", b"xgroup-setid", b"xgroup-destroy", b"xsetid")
 )
-# Kinds of change that are not attributed to the client whose command is running.
-cdef frozenset _NOBODYS = frozenset((EventClass.EXPIRED, EventClass.EVICTED))
-cdef object _OF_DATABASE = EventClass.DATABASE
 
 
 cdef class _Audience:
     """The BCAST clients of one prefix, and its keys changed in this turn, each with its last writer."""
 
-    cdef dict sessions, changed
+    cdef dict clients, changed
 
     def __cinit__(self):
-        self.sessions, self.changed = {}, {}
+        self.clients, self.changed = {}, {}
 
 
 cdef bytes _as_message(bytes push):
@@ -47,12 +42,12 @@ cdef bytes _as_message(bytes push):
 
 
 cdef class Invalidation:
-    def __init__(self, pushes, clients):
-        """`clients` maps ids to all sessions."""
+    def __init__(self, dict clients not None):
+        """`clients` maps ids to all clients."""
         self.keys = TrackedKeys()
-        self.sessions, self.audiences = {}, {}
+        self.clients, self.audiences = {}, {}
         self._lengths, self._changed = [], {}
-        self._pushes, self._clients = pushes, clients
+        self._all_clients = clients
 
     cpdef bint has_too_many(self) noexcept:
         """Whether more than `keys_max` keys are tracked."""
@@ -60,55 +55,61 @@ cdef class Invalidation:
 
     # BCAST clients
 
-    def hear(self, session, list prefixes not None):
+    def hear(self, client, list prefixes not None):
         """Subscribes a client to all changes under these prefixes."""
         for prefix in prefixes:
-            (<_Audience> self.audiences.setdefault(prefix, _Audience())).sessions[session.id] = session
+            (<_Audience> self.audiences.setdefault(prefix, _Audience())).clients[client.id] = client
         self._lengths = sorted(set(map(len, self.audiences)))
 
-    def ignore(self, session, list prefixes not None):
+    def ignore(self, client, list prefixes not None):
         """Unsubscribes a client from these prefixes."""
         cdef _Audience audience
         for prefix in prefixes:
             audience = self.audiences[prefix]
-            del audience.sessions[session.id]
-            if not audience.sessions:
+            del audience.clients[client.id]
+            if not audience.clients:
                 del self.audiences[prefix]
                 self._changed.pop(prefix, None)
         self._lengths = sorted(set(map(len, self.audiences)))
 
-    def broadcast(self):
+    cdef int broadcast(self) except -1:
         """Sends the invalidations collected in this turn. Called before replies are sent."""
+        if self._changed:
+            changed, self._changed = self._changed, {}
+            try:
+                self._broadcast(changed)
+            except Exception as failed:  # a client drops its cache when it loses the connection
+                self.on_failure(failed, self.clients.values())
+        return 0
+
+    cdef int _broadcast(self, dict changed) except -1:
         cdef _Audience audience
         cdef dict keys
-        if not self._changed:
-            return
-        changed, self._changed = self._changed, {}
         for _, found in sorted(changed.items()):
             audience = found
             keys, audience.changed = audience.changed, {}
             names = sorted(keys)
             push = _PUSH + bulks(names)
-            for session in list(audience.sessions.values()):
-                tracked = session.tracked
+            for client in list(audience.clients.values()):
+                tracked = client.tracked
                 if not tracked.no_loop:
-                    self._tell(session, tracked, push)
-                elif of_others := [name for name in names if keys[name] is not session]:
-                    self._tell(session, tracked, _PUSH + bulks(of_others))
+                    self._notify(client, push)
+                elif of_others := [name for name in names if keys[name] is not client]:
+                    self._notify(client, _PUSH + bulks(of_others))
+        return 0
 
-    # Changes
+    # Reads and changes
 
-    def noticed(self, list changes not None):
-        """Called with the changes made on the full path."""
-        cdef bint is_flushed = False
-        current = self._pushes.waiter or self._pushes.current
-        for kind, event, key, _ in changes:
-            if kind is _OF_DATABASE:
-                is_flushed = True
-            elif event not in _SILENT:
-                self.key_changed(key, None if kind in _NOBODYS else current)
-        if is_flushed:
-            self.all_changed()
+    cdef int remember(self, Call call) except -1:
+        """Records that a tracking client has read the request's keys."""
+        cdef int number, arg
+        call.locate_keys()
+        for number in range(call.key_count):
+            arg = call.keys()[number]
+            self.keys.hold(call.argv[arg], call.sizes[arg], call.client.id)
+        if self.has_too_many():
+            self.on_too_many()
+        return 0
 
     cdef bint concerns(self, const Change* change) except -1:
         """Whether any client must be notified of the change."""
@@ -117,7 +118,7 @@ cdef class Invalidation:
         return change.event not in _SILENT
 
     cdef int key_changed(self, bytes key, by) except -1:
-        """Invalidates a key that the session `by` changed (None: no session did)."""
+        """Invalidates a key that the client `by` changed (None: no client did)."""
         if self.keys.has(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
             self._forget(key, by)
         if PyList_GET_SIZE(self._lengths):
@@ -130,14 +131,14 @@ cdef class Invalidation:
 
     def _forget(self, bytes key, by):
         cdef bytes push = _PUSH + bulks((key,))
-        cdef PyObject* session
+        cdef PyObject* client
         for id in self.keys.take(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
-            session = PyDict_GetItem(self.sessions, id)
-            if session == NULL:
+            client = PyDict_GetItem(self.clients, id)
+            if client == NULL:
                 continue  # the client has disconnected or stopped tracking
-            tracked = (<object> session).tracked
-            if not tracked.broadcasts and (<object> session is not by or not tracked.no_loop):
-                self._tell(<object> session, tracked, push)
+            tracked = (<object> client).tracked
+            if not tracked.broadcasts and (<object> client is not by or not tracked.no_loop):
+                self._notify(<object> client, push)
 
     cdef int _note(self, bytes key, by) except -1:
         cdef Py_ssize_t length, size = PyBytes_GET_SIZE(key)
@@ -156,24 +157,26 @@ cdef class Invalidation:
     def all_changed(self):
         """Invalidates all keys: a database was flushed or swapped, or another data set was loaded."""
         self.keys.clear()
-        for session in list(self.sessions.values()):
-            if session.tracked is not None:
-                self._tell(session, session.tracked, _OF_ALL)
+        for client in list(self.clients.values()):
+            if client.tracked is not None:
+                self._notify(client, _OF_ALL)
 
-    cdef int _tell(self, session, tracked, bytes push) except -1:
+    cdef int _notify(self, Client client, bytes push) except -1:
         """Sends an invalidation to a client or to its redirect target."""
+        cdef Tracked tracked = client.tracked
+        cdef Client target
         if not tracked.redirect_id:
-            if session.speaks is _resp3:
-                self._pushes.send(session, push)
+            if client.protocol == 3:
+                client.push(push)
             return 0
-        target = self._clients.get(tracked.redirect_id)
+        target = self._all_clients.get(tracked.redirect_id)
         if target is None:
             tracked.is_broken = True
-            if session.speaks is _resp3:
+            if client.protocol == 3:
                 gone = [bulk(b"tracking-redir-broken"), integer(tracked.redirect_id)]
-                self._pushes.send(session, RESP3.push(gone))
-        elif target.speaks is _resp3:
-            self._pushes.send(target, push)
+                client.push(RESP3.push(gone))
+        elif target.protocol == 3:
+            target.push(push)
         elif target.subscriptions is not None:
-            self._pushes.send(target, _as_message(push))
+            target.push(_as_message(push))
         return 0

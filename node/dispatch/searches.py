@@ -13,15 +13,14 @@ from typing import cast
 
 import trio
 
-from node.dispatch.blocking import Blocking
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import VSET_FORCE_SINGLE_THREADED_EXECUTION
 from node.engine.vectors.similar import LongSearch, begun_search
 from node.engine.vectors.threads import Threads
-from node.registry.registry import Command
-from node.client.call import Call
-from node.client.session import Block, Session
+from node.registry.command import Command
 
 BLOCKED_KIND = b"search"
 
@@ -29,16 +28,13 @@ BLOCKED_KIND = b"search"
 class Searches:
     """One per node."""
 
-    def __init__(
-        self, config: Config, clients: Clients, blocking: Blocking, settle: Callable[[], None]
-    ) -> None:
+    def __init__(self, config: Config, clients: Clients, settle: Callable[[], None]) -> None:
         self._config = config
         self._clients = clients
-        self._blocking = blocking
         self._settle = settle
         self._work: Threads | None = None  # set while `run` is there to collect results
         self._threads: list[Thread] = []  # the peak number of concurrent searches, at most one per core
-        self._going: dict[LongSearch, tuple[Session, Block, int]] = {}  # with the protocol's version
+        self._going: dict[LongSearch, tuple[Client, Block, int]] = {}  # with the protocol's version
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
@@ -59,18 +55,14 @@ class Searches:
             for search in self._going:  # no reply: their results are incomplete
                 search.close()
 
-    def answer(self, call: Call, search: LongSearch) -> bytes | Block:
-        """The reply to the client of `call`, or its block."""
-        version = call.reply.version
-        if (
-            self._work is None
-            or self._config[VSET_FORCE_SINGLE_THREADED_EXECUTION]
-            or not self._blocking.may_wait(call)
-        ):
+    def answer(self, client: Client, search: LongSearch) -> bytes | Block:
+        """The reply to `client`, or its block."""
+        version = client.reply.version
+        if self._work is None or self._config[VSET_FORCE_SINGLE_THREADED_EXECUTION] or not client.may_block:
             search.run()
             return _reply(search, version)
         block = Block(BLOCKED_KIND, None, lambda: b"", search.stop, may_time_out=False)
-        self._going[search] = call.session, block, version
+        self._going[search] = client, block, version
         if len(self._threads) < min(len(self._going), os.cpu_count() or 1):
             self._threads.append(Thread(target=self._work.serve, name="search", daemon=True))
             self._threads[-1].start()
@@ -78,10 +70,10 @@ class Searches:
         return block
 
     def _end(self, search: LongSearch) -> None:
-        session, block, version = self._going.pop(search)
-        if session.blocked is block:
-            with self._clients.working_for([session]):
-                self._clients.unblock(session, _reply(search, version))
+        client, block, version = self._going.pop(search)
+        if client.blocked is block:
+            with self._clients.working_for([client]):
+                self._clients.unblock(client, _reply(search, version))
         else:
             search.close()
 
@@ -102,6 +94,6 @@ class Searching:
         self._searches = searches
         self.func = command.run
 
-    def __call__(self, call: Call, argv: list[bytes]) -> bytes | Block:
-        reply = self.func(call, argv)
-        return reply if type(reply) is bytes else self._searches.answer(call, begun_search(argv))
+    def __call__(self, client: Client, argv: list[bytes]) -> bytes | Block:
+        reply = self.func(client, argv)
+        return reply if type(reply) is bytes else self._searches.answer(client, begun_search(argv))

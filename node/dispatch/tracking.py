@@ -5,20 +5,18 @@ key (by a command, expiry, eviction or a slot moving away) notifies all recorded
 key, and are recorded again when they next read it. So a key costs memory while clients cache it. At most
 `tracking-table-max-keys` keys are recorded; beyond that, random keys are invalidated as if they had changed.
 Only client ids are stored with a key, and the id of a disconnected client is skipped when the key changes.
-The data plane records its own reads and changes for these clients (`node.dispatch.invalidation`); commands
-that run in Python come here.
+`node.dispatch.invalidation` records the reads and sends the messages.
 
 A broadcasting client is not recorded with any key. It registers prefixes and is notified of all keys changed
-under them, batched per reactor turn. Prefixes are looked up by length, so a change costs no more with ten
+under them, batched per turn. Prefixes are looked up by length, so a change costs no more with ten
 thousand prefixes than with one.
 
-If the client's own command caused a message, the message follows that command's reply
-(`node.client.pushes`). In RESP3 it is a push. A RESP2 client redirects it to another connection (REDIRECT).
-If that connection is subscribed to anything, it receives the message as if published on
-`__redis__:invalidate`. A null means that all keys have changed: a database was flushed or swapped, or another
-data set was loaded.
+If the client's own command caused a message, the message follows that command's reply. In RESP3 it is a push.
+A RESP2 client redirects it to another connection (REDIRECT). If that connection is subscribed to anything, it
+receives the message as if published on `__redis__:invalidate`. A null means that all keys have changed: a
+database was flushed or swapped, or another data set was loaded.
 
-While no client tracks, changes are not watched for this purpose and no session's reads are recorded.
+While no client tracks, changes are not watched for this purpose and no client's reads are recorded.
 
 Deliberate differences from Redis: NOLOOP hides changes made by the client's own commands, but not keys that
 expired, were evicted or were dropped from the table while its command ran. SWAPDB empties caches. When a slot
@@ -37,48 +35,28 @@ from itertools import pairwise
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.timers import Timers
-from node.client.pushes import Pushes
+from node.client.client import Client
+from node.client.modes import Tracked
 from node.client.registry import Clients
-from node.dispatch.invalidation import Invalidation
 from node.config import table as directives
 from node.config.config import Config
+from node.dispatch.invalidation import Invalidation
 from node.engine.crc16 import key_slot
-from node.keyspace.changes import Change
 from node.observe.info import Of, Size, Sources
-from node.registry.registry import Command
-from node.client.session import Session
-from node.client.tracked import Tracked
 
 _FORGET_KEYS = 128  # per batch, when many must be dropped
 _SLICE_S = 0.001
 
-Watcher = Callable[[list[Change]], None]
-
 
 class Tracking:
-    """All tracking clients of a node. `watchers` is the list from server/propagation.py and `before_flush`
-    the reactor's; we register in them only when a client needs it.
-    """
+    """All tracking clients of a node."""
 
-    def __init__(
-        self,
-        config: Config,
-        clock: Clock,
-        clients: Clients,
-        timers: Timers,
-        pushes: Pushes,
-        watchers: list[Watcher],
-        before_flush: list[Callable[[], None]],
-    ) -> None:
+    def __init__(self, config: Config, clock: Clock, clients: Clients, timers: Timers) -> None:
         self._clock = clock
-        self._clients = clients
         self._timers = timers
-        self._watchers = watchers
-        self._before_flush = before_flush
         self._rng = random.Random()
-        self.invalidation = Invalidation(pushes, clients.sessions)
-        # Always the same object: the data plane recognises it in `watchers` by identity.
-        self.noticed = self.invalidation.noticed
+        self.invalidation = Invalidation(clients.by_id)
+        self.invalidation.on_failure = clients.abort
         self._keys = self.invalidation.keys
         self._to_check: list[bytes] = []  # keys whose slots still need checking
         self._is_ours: Callable[[int], bool] = lambda _slot: True
@@ -90,80 +68,38 @@ class Tracking:
 
     # Turning tracking on and off
 
-    def enable(self, session: Session, wanted: Tracked) -> None:
+    def enable(self, client: Client, wanted: Tracked) -> None:
         """CLIENT TRACKING ON with the options in `wanted`; its prefixes are added to the existing ones.
 
         Raises CommandError if the options conflict with each other or with the current ones.
         """
-        before = session.tracked
+        before = client.tracked
         _check_options(before, wanted)
         if wanted.broadcasts:
             there = before.prefixes if before is not None else []
             _check_prefixes(there, wanted.prefixes)
             new = wanted.prefixes or [b""]
-            self.invalidation.hear(session, new)
-            if self._broadcast not in self._before_flush:
-                self._before_flush.append(self._broadcast)
+            self.invalidation.hear(client, new)
             wanted.prefixes = sorted({*there, *new})
         if before is not None:
             wanted.caching = before.caching
         else:
-            if not self.invalidation.sessions:
-                self._watchers.append(self.noticed)
-            self.invalidation.sessions[session.id] = session
-        session.tracked = wanted
-        session.update_guard()
+            self.invalidation.clients[client.id] = client
+        client.tracked = wanted
 
-    def disable(self, session: Session) -> None:
-        """CLIENT TRACKING OFF, RESET; also safe for a session that does not track or has closed."""
-        tracked, session.tracked = session.tracked, None
+    def disable(self, client: Client) -> None:
+        """CLIENT TRACKING OFF, RESET; also safe for a client that does not track or has closed."""
+        tracked, client.tracked = client.tracked, None
         if tracked is None:
             return
-        session.update_guard()
-        del self.invalidation.sessions[session.id]
+        del self.invalidation.clients[client.id]
         if tracked.prefixes:
-            self.invalidation.ignore(session, tracked.prefixes)
-        if not self.invalidation.sessions:
-            self._watchers.remove(self.noticed)
+            self.invalidation.ignore(client, tracked.prefixes)
+        if not self.invalidation.clients:
             self._keys.clear()
             self._to_check.clear()
 
-    def _broadcast(self) -> None:
-        try:
-            self.invalidation.broadcast()
-        except Exception as failed:  # noqa: BLE001  a client drops its cache when it loses the connection
-            self._clients.abort(failed, self.invalidation.sessions.values())
-
-    # Recording reads
-
-    def end_of_command(self, session: Session) -> None:
-        """CLIENT CACHING lasts one command or transaction; this runs after each command on the full path."""
-        tracked, command, blocked = session.tracked, session.last_command, session.blocked
-        if tracked is None or session.queue is not None or (blocked is not None and blocked.retry):
-            return
-        if command is not None and command.name.startswith(b"CLIENT|"):
-            return
-        tracked.caching = False
-        session.update_guard()
-
-    def read(self, session: Session, command: Command, argv: list[bytes]) -> None:
-        """Records the keys that a tracking client's command has read, whether it ran on its own, in a
-        transaction or in a script.
-        """
-        tracked = session.tracked
-        if not command.reads_keys or tracked is None or not tracked.notes_reads:
-            return
-        if command.has_one_key:
-            self._keys.add(argv[1], session.id)
-        else:
-            try:
-                positions = command.keys_of(argv)
-            except ValueError:
-                return  # the request was refused
-            for position, _ in positions:
-                self._keys.add(argv[position], session.id)
-        if self.invalidation.has_too_many():
-            self._shrink()
+    # The size of the table
 
     def _follow_limit(self, max_keys: int) -> None:
         self.invalidation.keys_max = max_keys
@@ -216,7 +152,7 @@ class Tracking:
 
     def info_clients(self) -> Sources:
         """Fields of INFO clients."""
-        return {"tracking_clients": Size(self.invalidation.sessions)}
+        return {"tracking_clients": Size(self.invalidation.clients)}
 
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""

@@ -1,4 +1,4 @@
 from typing import Any
 
-class Whole:
-    def __call__(self, call: Any, argv: list[bytes]) -> bytes | int | tuple[int, list[bytes]]: ...
+class EngineHandler:
+    def __call__(self, client: Any, argv: list[bytes]) -> bytes | int | tuple[int, list[bytes]]: ...

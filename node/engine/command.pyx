@@ -1,23 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Calling the engine's handlers from Python: the dispatcher's full path, blocked clients, modules, tests.
+"""Declaring the engine's handlers, and calling one without the dispatcher: on staged keys, or on a module's value.
 
     compiled(engine_handler(zcard), b"ZCARD", "Returns how many members a sorted set has.", arity=2, …)
 
-declares such a command (node.registry.spec). It is called like any other: `run(call, argv)`.
+declares such a command (node.registry.spec). Python code can call it like a handler of its own: `run(client, argv)`.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.object cimport PyObject
+from cpython.bytes cimport PyBytes_FromStringAndSize
 
-from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport NOT_REWRITTEN
 
 from node.base.errors import CommandError
 from node.engine.events import EventClass
-
-
-cdef extern from "Python.h":
-    PyObject* borrowed_item "PyList_GET_ITEM"(object items, Py_ssize_t at)
 
 
 called = Request()
@@ -25,67 +19,38 @@ called.can_wait = True
 cdef dict _kinds = {kind.value: kind for kind in EventClass}
 
 
-cdef class Whole:
+cdef class EngineHandler:
     """A command that is implemented entirely in the engine."""
 
-    def __call__(self, call, list argv not None):
-        """Runs the command for the session of `call`. Returns the reply, or, if the client must block, the
-        deadline in Unix milliseconds (0: for ever). The deadline may be paired with a command, which is then
-        retried (`again`) instead of the request.
-
-        Raises CommandError.
-        """
-        cdef Request request = run_args(self, call, argv, False)
-        cdef Keyspace db = call.db
-        cdef object changes = call.changes
+    def __call__(self, client, list argv not None):
+        """Returns the reply, or None if the handler `waits`. Logs its changes. Raises CommandError."""
+        cdef Request request = run_args(self, client, argv)
+        cdef object changes = client.changes
         if request.error.size:
             raise CommandError(PyBytes_FromStringAndSize(request.error.start, request.error.size))
         if request.change_count:
-            for at in range(request.part_count):
-                part = &request.parts[at]
-                changes.note_part(len(changes.log) + part.change, PyBytes_FromStringAndSize(part.name, part.size))
             changes.log += changes_in(request)
-        if request.rewritten_count != NOT_REWRITTEN and (request.is_followed or request.waits):
-            told = rewritten_in(request, db.index)
-            if request.waits:
-                _, words = told.pop()
-                changes.rewritten = told
-                return request.wait_until_ms, words
-            changes.rewritten = told
-        if request.waits:
-            return request.wait_until_ms
-        reply = PyBytes_FromStringAndSize(request.out, request.out_bytes)
+        if request.rewritten_count != NOT_REWRITTEN and request.is_followed:
+            changes.rewritten = rewritten_in(request, client.db.index)
+        reply = None if request.waits else PyBytes_FromStringAndSize(request.out, request.out_bytes)
         request.forget_reply()
         return reply
 
 
-cdef Request run_args(Whole command, call, list argv, bint again):
-    """Runs a command for the session of `call`. Returns `called`, which has the result until the next run."""
+cdef Request run_args(EngineHandler command, client, list argv):
+    """Returns `called`, which has the result until the next run."""
     cdef Request request = called
-    cdef object changes = call.changes, session = call.session
-    cdef object arg
-    cdef int at, count = <int> len(argv)
-    request.reserve_args(count)
-    for at in range(count):
-        arg = <object> borrowed_item(argv, at)
-        request.argv[at], request.sizes[at] = PyBytes_AS_STRING(arg), PyBytes_GET_SIZE(arg)
-    request.argc = count
-    request.placed_arg = 0
-    request.db, request.now_ms, request.version = call.db, call.now_ms, call.reply.version
-    request.notes_new, request.on_missed = changes.notes_new, changes.on_missed
-    request.notes_replaced, request.notes_parts = changes.notes_replaced, changes.notes_parts
-    request.out_bytes, request.from_primary = 0, session.from_primary
-    request.rights, request.in_unit = session.rights, session.deny_blocking
-    request.is_followed, request.tries_again = bool(changes.sinks), again
-    request.session = <PyObject*> session
+    request.set_args(argv)
+    request.db, request.now_ms, request.version = client.db, client.now_ms, client.reply.version
+    request.out_bytes, request.from_primary, request.rights, request.in_unit = 0, client.from_primary, client.rights, client.in_unit
+    request.follow(client.changes)
     request.run(command.run)
-    request.session = NULL
-    request.db = request.on_missed = request.rights = None  # their node may shut down
+    request.db = request.on_missed = request.rights = request.argument_list = None  # their node may shut down
     return request
 
 
-cdef Whole engine_handler(Handler handler):
-    cdef Whole made = Whole()
+cdef EngineHandler engine_handler(Handler handler):
+    cdef EngineHandler made = EngineHandler()
     made.run = handler
     return made
 

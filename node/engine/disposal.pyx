@@ -112,11 +112,6 @@ def free_later(int reason, *, bint later):
     _later[reason] = later
 
 
-def removal(int reason):
-    """The command that propagates a removal for this reason."""
-    return b"UNLINK" if _later[reason] else b"DEL"
-
-
 def is_idle():
     """Whether the queue is empty."""
     return _size == 0

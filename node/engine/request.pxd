@@ -1,11 +1,12 @@
 """A request: its arguments, its reply, and the changes to propagate. See request.pyx."""
 
-from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.buffer cimport Buffer
+from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.slots cimport Slots
 from node.engine.numbers cimport write_integer
 from node.engine.rights cimport Rights
 from node.engine.table cimport Table
@@ -33,10 +34,17 @@ cdef struct Key:  # the result of `find`; valid until another key is stored or r
     bint was_expired  # the key had expired: it was deleted, or is hidden on a replica
 
 
+cdef struct Located:  # an argument as a key
+    uint64_t hashed
+    uint64_t request  # the number of the request for which this was computed
+    int slot
+
+
 cdef struct Change:
     const char* event  # its name in keyspace notifications; "": no notification
     const char* key
     size_t size
+    uint64_t hashed
     int db
     char kind  # the letter of notify-keyspace-events
 
@@ -53,9 +61,10 @@ cdef class Request:
     cdef size_t* sizes
     cdef int argc
     cdef int argv_capacity
-    cdef int placed_arg, placed_slot  # a key argument whose slot is already known; 0: none
-    # The session
-    cdef PyObject* session  # set while its requests are served
+    cdef list argument_list  # the same as `bytes`, or None
+    cdef Located* _located  # by argument
+    cdef uint64_t _number
+    # The client
     cdef Keyspace db
     cdef int64_t now_ms
     cdef int version  # of the protocol
@@ -77,8 +86,8 @@ cdef class Request:
     cdef int _parts_capacity
     cdef bint is_followed  # whether anything consumes propagated commands: replicas, files or others
     cdef Buffer rewritten  # encoded commands to propagate instead of the request
-    cdef int rewritten_count  # how many; NOT_RETOLD: the request itself is propagated
-    cdef bint has_expired  # expired keys were found; node.keyspace.changes has them
+    cdef int rewritten_count  # how many; NOT_REWRITTEN: the request itself is propagated
+    cdef size_t retry_bytes  # of the command that follows them: see `wait_with`
     cdef Buffer error  # the error message, starting with its code; empty: no error
     cdef bint waits  # the client must block on a key: there is nothing to take now
     cdef int64_t wait_until_ms  # 0: for ever
@@ -93,7 +102,27 @@ cdef class Request:
     cdef object on_missed  # called with each missing key and the database's number; may be None
 
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil
+    cdef void begin_changes(self) noexcept nogil
     cdef void reserve_args(self, int count) noexcept nogil
+    cdef int set_args(self, list arguments) except -1
+    cdef list arguments(self)
+    cdef void end_args(self) noexcept
+    cdef const Located* locate(self, int arg) noexcept nogil
+
+    cdef inline void begin_args(self, int count) noexcept:
+        """Starts a request of `count` arguments, which the caller fills in."""
+        if count > self.argv_capacity:
+            self.reserve_args(count)
+        self.argc, self.argument_list = count, None
+        self._number += 1
+
+    cdef inline void remember_key(self, int arg, int slot, uint64_t hashed) noexcept nogil:
+        self._located[arg] = Located(hashed, self._number, slot)
+
+    cdef inline void follow(self, Changes changes) noexcept:
+        """Takes over what the node wants recorded of changes."""
+        self.is_followed, self.on_missed = len(changes.sinks) != 0, changes.on_missed
+        self.notes_new, self.notes_replaced, self.notes_parts = changes.notes_new, changes.notes_replaced, changes.notes_parts
 
     cdef void prefetch_keys(self, int arg, int step) noexcept nogil
     cdef bint find(self, Key* key, int arg) noexcept nogil
@@ -104,10 +133,8 @@ cdef class Request:
     cdef void remove(self, Key* key) noexcept nogil
     cdef void set_deadline(self, Key* key, int64_t deadline_ms) noexcept nogil
     cdef bint is_over(self, int64_t deadline_ms) noexcept nogil
-    cdef bint expires(self, Key* key) noexcept nogil
     cdef void select(self, int index) noexcept nogil
     cdef Table* table_of(self, int slot) noexcept nogil
-    cdef void _forget(self, Key* key) noexcept nogil
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil
     cdef void note_part(self, int arg) noexcept nogil
     cdef const char* type_before(self, const Key* key) noexcept nogil
@@ -147,8 +174,11 @@ cdef class Request:
     cdef void put_before(self, size_t position, size_t start) noexcept nogil
 
 
+cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t* hashes, int count) noexcept nogil
+
+
 cdef inline int of_type(Request request, const Key* key, bint (*is_of_type)(const char* record) noexcept nogil) noexcept nogil:
-    """Checks the type of a looked-up key: FOUND, MISSING, or REFUSED if it holds another type."""
+    """Checks the type of a looked-up key: FOUND, MISSING, or FAILED if it holds another type."""
     if key.record == NULL:
         return MISSING
     if is_of_type(key.record):

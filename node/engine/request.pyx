@@ -12,13 +12,12 @@ passes the client's output limit, it is cut: what does not fit its buffer is not
 its end, and `run` replaces the reply with an error. Only a handler that reads its own reply checks `is_cut`.
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
-from libc.string cimport memcpy, memmove, strcmp, strlen
+from libc.string cimport memcpy, memmove, memset, strcmp, strlen
 
-from node.engine.keyspace.field_expiry cimport take_expiry
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 from node.engine.keyspace.partition cimport Table as Partition
@@ -27,9 +26,11 @@ from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.memory cimport allocate, free, resized
 from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport KIND, NOTED, TIMED, VALUE, expiry_of, free_record, new_record, timed_record
-from node.engine.table cimport prefetch_entry, find as find_entry, hash_of, insert, put_back, record_at, store_at, take
-from node.engine.values cimport part_due_ms, type_name
+from node.engine.records cimport NOTED, TIMED, expiry_of, free_record, new_record, timed_record
+from node.engine.table cimport (
+    Bucket, bucket_of, find as find_entry, hash_of, insert, place_of, prefetch, prefetch_entry, put_back, record_at, store_at, take,
+)
+from node.engine.values cimport type_name
 
 from node.base.free_memory import can_allocate
 
@@ -42,6 +43,8 @@ cdef enum:
     FIRST_OUT_BYTES = 16384
     REPLY_COPIES = 3  # on its way to the socket
     FIRST_ARGS = 256
+    KEPT_ARGS = 16384
+    PREFETCHED_KEYS = 16
     FIRST_CHANGES = 16
     FIRST_PARTS = 16
     HEAD_BYTES_MAX = 24
@@ -66,6 +69,7 @@ cdef class Request:
         free(self.out)
         free(self.argv)
         free(self.sizes)
+        free(self._located)
         free(self.changes)
         free(self.parts)
         close(&self.rewritten)
@@ -74,13 +78,13 @@ cdef class Request:
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil:
         """Runs a handler on the arguments. Its reply follows the earlier ones."""
         cdef size_t start = self.out_bytes
-        self.change_count = self.part_count = 0
-        self.rewritten_count = NOT_REWRITTEN
-        self.has_expired = self.waits = False
-        self.error.size = 0
+        self.begin_changes()
         self.may_cut = True
         handler(self)
         self.may_cut = False
+        if self.retry_bytes:
+            self.rewritten.size, self.retry_bytes = self.retry_bytes - 1, self.rewritten.size - (self.retry_bytes - 1)
+            self.rewritten_count -= 1
         if self.is_cut:
             self.drop_reply(start)
             if self.change_count:
@@ -88,12 +92,44 @@ cdef class Request:
             else:
                 self.reply_error(b"OOM the reply is too large for the available memory or the output buffer limit")
 
+    cdef void begin_changes(self) noexcept nogil:
+        """Forgets the outcome of the last handler, except for its reply."""
+        self.change_count = self.part_count = self.error.size = self.retry_bytes = self.waits = 0
+        self.rewritten_count = NOT_REWRITTEN
+
     cdef void reserve_args(self, int count) noexcept nogil:
         """Ensures capacity for `count` arguments."""
         if count > self.argv_capacity:
             self.argv = <const char**> resized(self.argv, count * sizeof(char*))
             self.sizes = <size_t*> resized(self.sizes, count * sizeof(size_t))
+            self._located = <Located*> resized(self._located, count * sizeof(Located))
+            memset(self._located + self.argv_capacity, 0, (count - self.argv_capacity) * sizeof(Located))
             self.argv_capacity = count
+
+    cdef int set_args(self, list arguments) except -1:
+        """Starts a request from a list of `bytes`, and keeps the list."""
+        cdef bytes argument
+        cdef int arg
+        self.begin_args(<int> len(arguments))
+        for arg in range(self.argc):
+            argument = arguments[arg]
+            self.argv[arg], self.sizes[arg] = PyBytes_AS_STRING(argument), PyBytes_GET_SIZE(argument)
+        self.argument_list = arguments
+        return 0
+
+    cdef list arguments(self):
+        """The request as a list of `bytes`; always the same list."""
+        cdef int arg
+        if self.argument_list is None:
+            self.argument_list = [PyBytes_FromStringAndSize(self.argv[arg], self.sizes[arg]) for arg in range(self.argc)]
+        return self.argument_list
+
+    cdef void end_args(self) noexcept:
+        """Lets go of the arguments, and of the memory for very many."""
+        self.begin_args(0)
+        if self.argv_capacity > KEPT_ARGS:
+            self.argv_capacity = 0
+            self.reserve_args(FIRST_ARGS)
 
     # Keys
 
@@ -108,22 +144,34 @@ cdef class Request:
         cdef PyObject* partition = table_at(self.db.slots, slot)
         return NULL if partition == NULL else &(<Partition> partition).data
 
+    cdef const Located* locate(self, int arg) noexcept nogil:
+        """The slot and hash of the key in an argument; computed once for a request."""
+        if self._located[arg].request != self._number:
+            self.remember_key(arg, slot_of(self.argv[arg], self.sizes[arg]), hash_of(self.argv[arg], self.sizes[arg]))
+        return &self._located[arg]
+
     cdef void prefetch_keys(self, int arg, int step) noexcept nogil:
-        """Prefetches for the lookup of every `step`th argument from `arg` on. Done together, the memory
-        accesses overlap; otherwise each lookup would stall several times.
-        """
-        cdef const Table* table
+        """Prefetches for the lookup of every `step`th argument from `arg` on."""
+        cdef int[PREFETCHED_KEYS] slots
+        cdef uint64_t[PREFETCHED_KEYS] hashes
+        cdef const Located* key
+        cdef int count = 0
         while arg < self.argc:
-            table = self.table_of(slot_of(self.argv[arg], self.sizes[arg]))
-            if table != NULL:
-                prefetch_entry(table, hash_of(self.argv[arg], self.sizes[arg]))
+            key = self.locate(arg)
+            slots[count], hashes[count] = key.slot, key.hashed
+            count += 1
             arg += step
+            if count == PREFETCHED_KEYS or (arg >= self.argc and count > 1):
+                prefetch_records(self.db.slots, slots, hashes, count)
+                count = 0
 
     cdef bint find(self, Key* key, int arg) noexcept nogil:
         """Looks up the key in argument `arg`; False if it is missing or expired."""
         key.name, key.size = self.argv[arg], self.sizes[arg]
-        key.slot = self.placed_slot if arg == self.placed_arg else slot_of(key.name, key.size)
-        key.hashed = hash_of(key.name, key.size)
+        if self._located[arg].request == self._number:
+            key.slot, key.hashed = self._located[arg].slot, self._located[arg].hashed
+        else:
+            key.slot, key.hashed = slot_of(key.name, key.size), hash_of(key.name, key.size)
         key.entry, key.record, key.was_expired = NULL, NULL, False
         key.table = self.table_of(key.slot)
         if key.table == NULL:
@@ -132,7 +180,7 @@ cdef class Request:
         if key.entry == NULL:
             return False
         key.record = record_at(key.entry)
-        if key.record[0] & TIMED and expiry_of(key.record) <= self.now_ms and self.expires(key):
+        if key.record[0] & TIMED and expiry_of(key.record) <= self.now_ms and self.db.expire(key.record, key.slot, key.hashed):
             key.entry, key.record, key.was_expired = NULL, NULL, True
             return False
         return True
@@ -143,12 +191,6 @@ cdef class Request:
             key.entry = find_entry(key.table, key.name, key.size, key.hashed)
             key.record = NULL if key.entry == NULL else record_at(key.entry)
         return key.record != NULL
-
-    cdef bint expires(self, Key* key) noexcept nogil:
-        """Handles a key past its deadline; returns whether it is now deleted or hidden."""
-        with gil:
-            self.has_expired = True
-            return self.db.expire_found(PyBytes_FromStringAndSize(key.name, key.size), key.slot)
 
     cdef bint read(self, Key* key, int arg) noexcept nogil:
         """Like `find`, for read commands: counts a hit or a miss."""
@@ -168,7 +210,7 @@ cdef class Request:
         if key.record != NULL:
             type_before = self.type_before(key)
             kind |= key.record[0] & NOTED  # the new value inherits the note
-            self._forget(key)
+            self.db.unindex(key.record, key.slot, key.hashed)
             store_at(key.table, key.entry, key.name, key.size, key.hashed, kind, <const char*> value, size)
             key.record = record_at(key.entry)
             self.note_replaced(key, type_before)
@@ -187,7 +229,7 @@ cdef class Request:
 
     cdef void drop(self, Key* key) noexcept nogil:
         """Removes a key that was found."""
-        self._forget(key)
+        self.db.unindex(key.record, key.slot, key.hashed)
         free_record(take(key.table, key.name, key.size, key.hashed))
         key.entry, key.record = NULL, NULL
         self.db.count -= 1
@@ -208,17 +250,7 @@ cdef class Request:
 
     cdef bint is_over(self, int64_t deadline_ms) noexcept nogil:
         """Whether setting this deadline should delete the key instead; never on a replica."""
-        if deadline_ms > self.now_ms:
-            return False
-        with gil:
-            return self.db.is_over(deadline_ms, self.now_ms)
-
-    cdef void _forget(self, Key* key) noexcept nogil:
-        """Removes the key from the indexes of key and field deadlines."""
-        if key.record[0] & TIMED:
-            drop_key_expiry(self.db.deadlines, key.slot)
-        if key.record[0] & KIND >= VALUE and part_due_ms(key.record):
-            take_expiry(self.db.field_deadlines, key.name, key.size, key.hashed)
+        return self.db.removes_at(deadline_ms, self.now_ms)
 
     # Changes to notify and propagate
 
@@ -230,7 +262,7 @@ cdef class Request:
             self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))
         change = &self.changes[self.change_count]
         change.kind, change.event, change.db = kind, event, self.db.index
-        change.key, change.size = key.name, key.size
+        change.key, change.size, change.hashed = key.name, key.size, key.hashed
         self.change_count += 1
 
     cdef void note_part(self, int arg) noexcept nogil:
@@ -334,6 +366,8 @@ cdef class Request:
         key changes, that command is tried instead of the request. Requires `can_wait`.
         """
         self.waits = self.is_followed = True
+        self.rewrite(0)
+        self.retry_bytes = self.rewritten.size + 1  # until `run` ends: one more than its offset
         self.rewrite(count)
 
     cdef bint has_memory(self, size_t size) noexcept nogil:
@@ -404,10 +438,7 @@ cdef class Request:
         return True
 
     cdef bint _may_grow(self, size_t size) noexcept nogil:
-        """The output limit of a transaction or script applies to its whole reply, when that is queued."""
         with gil:
-            if self.session != NULL and not self.in_unit and not (<object> self.session).transport.may_queue(size):
-                return False
             return can_allocate(REPLY_COPIES * size)
 
     cdef int reply(self, const char* data, size_t size) noexcept nogil:
@@ -482,3 +513,28 @@ cdef class Request:
         memcpy(few, self.out + start, size)
         memmove(self.out + position + size, self.out + position, start - position)
         memcpy(self.out + position, few, size)
+
+
+cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t* hashes, int count) noexcept nogil:
+    """Brings the records of up to 16 keys into the processor's cache; a negative slot is skipped.
+
+    A lookup follows three pointers, and would stall at each. Done stage by stage for all keys, the stalls overlap.
+    """
+    cdef const Table* tables[PREFETCHED_KEYS]
+    cdef PyObject* partition
+    cdef Bucket* bucket
+    cdef int number
+    for number in range(count):
+        partition = NULL if slot_numbers[number] < 0 else table_at(slots, slot_numbers[number])
+        tables[number] = NULL if partition == NULL else &(<Partition> partition).data
+        prefetch(tables[number])
+    for number in range(count):
+        if tables[number] != NULL:
+            prefetch(bucket_of(tables[number], hashes[number]))
+    for number in range(count):
+        if tables[number] != NULL:
+            bucket = bucket_of(tables[number], hashes[number])
+            prefetch(&bucket.entries[place_of(hashes[number], bucket.capacity)])
+    for number in range(count):
+        if tables[number] != NULL:
+            prefetch_entry(tables[number], hashes[number])

@@ -12,6 +12,5 @@ cdef class Rights:
     cdef object _find
     cdef object reads_every_key
     cdef dict _known
-    cdef tuple _fast
 
     cdef object of(self, object command)

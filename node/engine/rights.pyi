@@ -1,4 +1,4 @@
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 Selector = tuple[frozenset[int] | None, list[tuple[bytes, int]] | None]
@@ -13,4 +13,3 @@ class Rights:
         reads_every_key: Callable[[bytes, int, bytes | None], bool],
     ) -> None: ...
     def forget(self) -> None: ...
-    def fast(self, commands: Mapping[bytes, Any]) -> dict[bytes, Any]: ...

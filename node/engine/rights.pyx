@@ -3,7 +3,7 @@
 
 Nearly every application has a restricted user. That user's permissions for a command are worked out once
 (`node.acl.user`). The command is either always allowed, allowed for certain databases or key patterns, or
-left to the gate, which checks each request in full.
+left to the ACL, which checks each request in full.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
@@ -61,7 +61,6 @@ cdef class Rights:
     def forget(self):
         """Clears the cache. Call it when the set of commands or the meaning of rules changes."""
         self._known.clear()
-        self._fast = None
 
     cdef object of(self, object command):
         cdef PyObject* known = PyDict_GetItem(self._known, command)
@@ -69,10 +68,3 @@ cdef class Rights:
             return <object> known
         found = self._known[command] = self._find(command)
         return found
-
-    def fast(self, commands):
-        """The subset of `commands` that is always allowed. The same `commands` give the same dict."""
-        if self._fast is None or self._fast[0] is not commands:
-            allowed = {name: command for name, command in commands.items() if self.of(command) is True}
-            self._fast = (commands, allowed)
-        return self._fast[1]

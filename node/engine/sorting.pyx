@@ -145,9 +145,12 @@ cdef bint _read_options(Request request, Options* options, bint may_store) noexc
             request.reply_syntax_error()
             return False
         at += 1
-    if options.reaching and request.rights is not None and not request.from_primary and not _reads_every_key(request, options, may_store):
-        request.reply_error(b"ERR BY option of SORT denied due to insufficient ACL permissions." if request.sizes[options.reaching] == 2
-                       else b"ERR GET option of SORT denied due to insufficient ACL permissions.")
+    cdef bint is_restricted = request.rights is not None and not request.from_primary
+    if options.reaching and is_restricted and not _reads_every_key(request, options, may_store):
+        request.reply_error(
+            b"ERR BY option of SORT denied due to insufficient ACL permissions." if request.sizes[options.reaching] == 2
+            else b"ERR GET option of SORT denied due to insufficient ACL permissions."
+        )
         return False
     return True
 
@@ -226,8 +229,7 @@ cdef bint _field(Request request, Key* key, const Pattern* pattern, Text* found)
     if not find_field(key.record, pattern.field, pattern.field_size, &field):
         return False
     if 0 < field.deadline_ms <= request.now_ms:
-        with gil:
-            hidden_ms = request.db.fields_ms(request.now_ms)
+        hidden_ms = request.db.fields_ms(request.now_ms)
         if field.deadline_ms <= hidden_ms:
             return False
     found.start, found.size = field.text, field.size

@@ -9,7 +9,7 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from node.engine.buffer cimport Buffer
 from node.engine.disposal cimport Free, let_go
 from node.engine.files.reading cimport Input
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 
 cdef enum:
     # The target server for hashes with field deadlines: `node.rdb.primitives.FieldExpiry`

@@ -1,5 +1,5 @@
 """RESTORE of a big payload: the client is blocked while the value is built in slices. Then the command runs
-again, through every gate, and finds the value ready. It sees everything that happened meanwhile (another
+again, through every check, and finds the value ready. It sees everything that happened meanwhile (another
 client created the key, the slot moved away), as if it had only just arrived.
 
 Replicas and the append-only file get a payload that every server can read, never one of a newer version: a
@@ -14,6 +14,8 @@ from typing import NamedTuple
 import trio
 
 from node.base.steps import at_once
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
@@ -22,8 +24,6 @@ from node.key_migration.slicing import in_slices
 from node.rdb.errors import RdbError
 from node.rdb.slices import load_slices, portable_slices
 from node.rdb.value import Value, load_payload
-from node.client.call import Call
-from node.client.session import Block, Session
 from node.values.limits import Limits
 
 BLOCKED_KIND = b"restore"
@@ -60,7 +60,7 @@ class Loads:
         self._clients = clients
         self._settle = settle
         self._nursery: trio.Nursery | None = None
-        self._made: dict[int, _Load] = {}  # by session id; kept until its command runs again
+        self._made: dict[int, _Load] = {}  # by client id; kept until its command runs again
 
     @property
     def _relaxed(self) -> bool:
@@ -71,13 +71,13 @@ class Loads:
         async with trio.open_nursery() as self._nursery:
             await trio.sleep_forever()
 
-    def load(self, call: Call, payload: bytes, may_wait: bool) -> Loaded | Block:
+    def load(self, client: Client, payload: bytes, may_wait: bool) -> Loaded | Block:
         """The value of a DUMP payload, or a Block if the client has to wait for it.
 
         Raises RdbError.
         """
-        session, limits = call.session, call.db.limits
-        made = self._made.pop(session.id, None)
+        client, limits = client, client.db.limits
+        made = self._made.pop(client.id, None)
         if made is not None and made.payload is payload and made.outcome is not None:
             if isinstance(made.outcome, RdbError):
                 raise made.outcome
@@ -87,26 +87,26 @@ class Loads:
             return Loaded(value, at_once(portable_slices(payload, value)))
         load = _Load(payload)
         block = Block(BLOCKED_KIND, None, lambda: b"", load.given_up, retry=True, may_time_out=False)
-        self._nursery.start_soon(self._make, session, block, load, limits)
+        self._nursery.start_soon(self._make, client, block, load, limits)
         return block
 
-    async def prepare(self, session: Session, argv: list[bytes]) -> None:
+    async def prepare(self, client: Client, argv: list[bytes]) -> None:
         """Builds the value of a RESTORE in advance, for callers that run commands in their own task."""
         if argv[0].upper() in COMMANDS and len(argv) > 3:
             load = _Load(argv[3])
-            load.outcome = await self._outcome(argv[3], session.call.db.limits)
-            self._made[session.id] = load
+            load.outcome = await self._outcome(argv[3], client.db.limits)
+            self._made[client.id] = load
 
-    async def _make(self, session: Session, block: Block, load: _Load, limits: Limits) -> None:
+    async def _make(self, client: Client, block: Block, load: _Load, limits: Limits) -> None:
         with load.scope:
-            with self._clients.working_for([session]):
+            with self._clients.working_for([client]):
                 load.outcome = await self._outcome(load.payload, limits)
-            if session.blocked is block:
-                self._made[session.id] = load
-                self._clients.end_block(session)
-                session.transport.resume()
+            if client.blocked is block:
+                self._made[client.id] = load
+                self._clients.end_block(client)
+                client.resume()
             self._settle()
-            self._made.pop(session.id, None)  # still there if a gate refused the command
+            self._made.pop(client.id, None)  # still there if a check rejected the command
 
     async def _outcome(self, payload: bytes, limits: Limits) -> Loaded | RdbError:
         try:

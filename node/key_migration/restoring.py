@@ -3,41 +3,39 @@
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.dispatch.blocking import Blocking
+from node.client.blocks import Block
+from node.client.client import Client
 from node.engine.files.reading import NO_MEMORY
 from node.engine.keys.restoring import restore_with, told_use
 from node.key_migration.loads import Loaded, Loads
 from node.observe.access import Accesses
 from node.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
-from node.registry.registry import Command
-from node.client.call import Call
-from node.client.session import Block
+from node.registry.command import Command
 
 
 class Restoring:
     """Wraps the command's handler, `func`, which signals when it needs the value to be loaded."""
 
-    __slots__ = ("_accesses", "_blocking", "_loads", "func")
+    __slots__ = ("_accesses", "_loads", "func")
 
-    def __init__(self, loads: Loads, accesses: Accesses, blocking: Blocking, command: Command) -> None:
+    def __init__(self, loads: Loads, accesses: Accesses, command: Command) -> None:
         self._loads = loads
         self._accesses = accesses
-        self._blocking = blocking
         self.func = command.run
 
-    def __call__(self, call: Call, argv: list[bytes]) -> bytes | Block:
-        reply = self.func(call, argv)
+    def __call__(self, client: Client, argv: list[bytes]) -> bytes | Block:
+        reply = self.func(client, argv)
         if type(reply) is not bytes:
-            loaded = self._load(call, argv[3])
+            loaded = self._load(client, argv[3])
             if isinstance(loaded, Block):
                 return loaded
-            reply = restore_with(self.func, call, argv, loaded.value, loaded.payload)
-        self._accesses.restore(call.db, argv[1], *told_use())
+            reply = restore_with(self.func, client, argv, loaded.value, loaded.payload)
+        self._accesses.restore(client.db, argv[1], *told_use())
         return reply
 
-    def _load(self, call: Call, payload: bytes) -> Loaded | Block:
+    def _load(self, client: Client, payload: bytes) -> Loaded | Block:
         try:
-            return self._loads.load(call, payload, self._blocking.may_wait(call))
+            return self._loads.load(client, payload, client.may_block)
         except DumpFooterError:
             raise CommandError(b"ERR DUMP payload version or checksum are wrong") from None
         except RdbUnsupportedError as unsupported:

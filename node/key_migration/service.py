@@ -22,6 +22,8 @@ import trio
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.timers import next_second
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.engine.crc16 import key_slot
 from node.engine.disposal import UNLINKED
@@ -36,8 +38,6 @@ from node.rdb.slices import dump_slices
 from node.resp.client import Reply, ReplyError, encode_command
 from node.resp.encode import OK, error
 from node.resp.stream import ConnectError
-from node.client.call import Call
-from node.client.session import Block, Session
 
 BATCH_KEYS = 256
 BATCH_BYTES = 256 * 1024
@@ -103,7 +103,7 @@ class Moving:
         is_replica: Callable[[], bool],
         in_cluster: bool,
     ) -> None:
-        """`apply_removed` is apply_expired of server/propagation.py, for keys deleted outside a command."""
+        """`apply_removed` propagates and signals the keys that were deleted outside a command."""
         self._clock = clock
         self._clients = clients
         self._changes = changes
@@ -122,11 +122,11 @@ class Moving:
                 await trio.sleep_until(next_second())
                 await self.targets.drop_idle()
 
-    def begin(self, call: Call, order: Order, may_wait: bool) -> Block | bytes:
+    def begin(self, client: Client, order: Order, may_wait: bool) -> Block | bytes:
         """Starts a MIGRATE and returns its Block, or NOKEY if no key exists. Raises CommandError."""
-        db = call.db
+        db = client.db
         here = [
-            key for key in dict.fromkeys(order.keys) if db.read(key, key_slot(key), call.now_ms) is not None
+            key for key in dict.fromkeys(order.keys) if db.read(key, key_slot(key), client.now_ms) is not None
         ]
         if not here:
             return NO_KEY
@@ -135,18 +135,18 @@ class Moving:
         assert self._nursery is not None, "the task has not been started"
         self.flight.depart(db.index, here)
         block = Block(BLOCKED_KIND, None, lambda: b"", lambda: None, may_time_out=False)
-        self._nursery.start_soon(self._move, _Job(order, db, here), call.session, block)
+        self._nursery.start_soon(self._move, _Job(order, db, here), client, block)
         return block
 
-    async def _move(self, job: _Job, session: Session, block: Block) -> None:
-        with self._clients.working_for([session]):
+    async def _move(self, job: _Job, client: Client, block: Block) -> None:
+        with self._clients.working_for([client]):
             try:
                 reply = await self._attempts(job)
             finally:
                 for key in job.keys:
                     self.flight.land(job.db.index, key)
-            if session.blocked is block:
-                self._clients.unblock(session, reply)
+            if client.blocked is block:
+                self._clients.unblock(client, reply)
         self._settle()
 
     async def _attempts(self, job: _Job) -> bytes:
@@ -223,7 +223,7 @@ class Moving:
     def _peek(self, db: Database, key: bytes) -> Value | None:
         """No command is running, so an expiry that this finds must be propagated here."""
         value = db.peek(key, key_slot(key), self._clock.update())
-        if self._changes.log:
+        if self._changes:
             self._apply_removed()
         return value
 

@@ -1,4 +1,4 @@
-"""Runs long work in time slices; between them trio's other tasks run, above all the reactor and the bus."""
+"""Runs long work in time slices; between them run the event loop, the bus and the other tasks of trio."""
 
 from __future__ import annotations
 

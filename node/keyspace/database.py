@@ -1,10 +1,11 @@
 """A database: keys and values by hash slot, and deadlines.
 
 Partitioning by slot makes counting, listing, scanning, sampling, migrating and snapshotting a slot cheap. A
-partition is created when its slot gets its first key. It is a table of records (`node.engine.keyspace.partition`) that
-the engine reads and changes. Python code sees its strings as `bytes`, or as `int` if they are an integer in
-canonical form, and all other values as engine objects. Every method here treats an expired key as gone: a
-primary removes it at once and records that, while a replica only hides it, because its primary decides.
+partition is created when its slot gets its first key. It is a table of records
+(`node.engine.keyspace.partition`) that the engine reads and changes. Python code sees its strings as `bytes`,
+or as `int` if they are an integer in canonical form, and all other values as engine objects. Every method
+here treats an expired key as gone: a primary removes it at once and records that, while a replica only hides
+it, because its primary decides.
 
 Hash fields have deadlines too, which the hash manages itself. `field_deadlines` holds the time to check each
 such key. That time is never after its first field is due, but may be earlier if that field has been removed.
@@ -18,16 +19,15 @@ from itertools import chain, islice
 from typing import Any
 
 from gossip.slots import SLOT_COUNT, SlotSet
-from node.engine.keyspace.field_expiry import Deadlines
-from node.engine.keyspace.key_expiry import KeyDeadlines
-from node.engine.keyspace.slots import Slots
-from node.engine.keyspace.partition import Table
-from node.engine.keyspace.use_clock import UseClock
 from node.engine.crc16 import key_slot
-from node.engine.disposal import EXPIRED
 from node.engine.hashes.object import Hash, take_due
 from node.engine.keyspace.database import Keyspace
-from node.keyspace.changes import Changes
+from node.engine.keyspace.database import Policy as Policy
+from node.engine.keyspace.field_expiry import Deadlines
+from node.engine.keyspace.key_expiry import KeyDeadlines
+from node.engine.keyspace.partition import Table
+from node.engine.keyspace.slots import Slots
+from node.keyspace.changes import Changes, EventClass
 from node.values.limits import DEFAULT
 
 Value = Any
@@ -49,21 +49,6 @@ def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ..
     return sum(sum(map(database.slot_count, slots)) for database in databases if database.count)
 
 
-class Policy:
-    """Expiry behaviour by role and settings, and the clock for key usage; shared by all of a node's
-    databases.
-    """
-
-    __slots__ = ("active_expiry", "expires", "imports", "obeys", "uses")
-
-    def __init__(self) -> None:
-        self.expires = True  # False on replicas: expired keys are hidden, not removed
-        self.active_expiry = True  # False after DEBUG SET-ACTIVE-EXPIRE 0: keys expire when they are touched
-        self.obeys = False  # True while a command from the primary runs: no key counts as expired then
-        self.imports = False  # another server decides when keys expire: see node.server.importing
-        self.uses = UseClock(random.Random())
-
-
 class Database(Keyspace):
     """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
 
@@ -71,7 +56,7 @@ class Database(Keyspace):
     `longest`. `random_key` needs both, and inserts maintain them at no cost.
     """
 
-    __slots__ = ("_big_slots", "_changes", "_policy", "expired_fields_total", "expired_total")
+    __slots__ = ("_big_slots", "expired_fields_total")
 
     def __init__(self, index: int, changes: Changes, policy: Policy) -> None:
         self.index = index
@@ -84,8 +69,8 @@ class Database(Keyspace):
         self.misses = 0
         self.expired_total = 0
         self.expired_fields_total = 0
-        self._changes = changes
-        self._policy = policy
+        self.changes = changes
+        self.policy = policy
         self.uses = policy.uses
         self.longest = _LONGEST_FIRST
         self._big_slots: set[int] = set()
@@ -94,6 +79,13 @@ class Database(Keyspace):
 
     def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The value a client reads, None when there is none; counts a hit or a miss."""
+        value = self.inspect(key, slot, now_ms)
+        if value is None and self.changes.on_missed is not None:
+            self.changes.on_missed(key, self.index)
+        return value
+
+    def inspect(self, key: bytes, slot: int, now_ms: int) -> Value | None:
+        """Like `read`, for introspection: a missing key triggers no notification."""
         value = self.peek(key, slot, now_ms)
         if value is None:
             self.misses += 1
@@ -117,21 +109,6 @@ class Database(Keyspace):
         at_ms: int | None = self.deadlines.get(key)
         return at_ms
 
-    def is_over(self, deadline_ms: int, now_ms: int) -> bool:
-        """Whether setting this deadline now should remove the key instead; never true on a replica."""
-        return deadline_ms <= now_ms and self._policy.expires and not self._policy.imports
-
-    def expire_found(self, key: bytes, slot: int) -> bool:
-        """Called for an expired key; returns whether the key is now removed or hidden."""
-        if self._policy.obeys:
-            return False
-        if self._policy.expires:
-            if not self.free(key, slot, EXPIRED):
-                return True  # its slot has been detached by `lift_slot`
-            self.expired_total += 1
-            self._changes.key_expired(self.index, key)
-        return True
-
     # Writing
 
     def partition(self, slot: int) -> Partition:
@@ -152,6 +129,8 @@ class Database(Keyspace):
             self.count += 1
             if before == self.longest:
                 self.outgrown(slot)
+            if self.changes.notes_new:
+                self.changes.log.append((EventClass.NEW, b"new", key, self.index))
         elif self.field_deadlines.at:
             self.field_deadlines.discard(key)
 
@@ -248,12 +227,6 @@ class Database(Keyspace):
 
     # Deadlines of fields
 
-    def fields_ms(self, now_ms: int) -> int:
-        """The time by which a replica hides expired fields from its clients. It is 0, which hides none, while
-        the primary's commands run.
-        """
-        return 0 if self._policy.obeys else now_ms
-
     def expire_fields(
         self, key: bytes, slot: int, now_ms: int, limit: int, named: Iterable[bytes] = ()
     ) -> bool:
@@ -262,7 +235,7 @@ class Database(Keyspace):
 
         Called for keys that are due in `field_deadlines`. Nothing is removed on a replica.
         """
-        if not self._policy.expires or self._policy.obeys:
+        if not self.policy.expires or self.policy.obeys:
             return False
         partition: Any = self.slots[slot]
         over = take_due(partition, key, now_ms, limit, named)
@@ -274,7 +247,7 @@ class Database(Keyspace):
             self._watch_fields(key, value)
         if over:
             self.expired_fields_total += len(over)
-            self._changes.fields_expired(self.index, key, over, emptied)
+            self.changes.fields_expired(self.index, key, over, emptied)
         return bool(over)
 
     def _watch_fields(self, key: bytes, value: Hash) -> None:
@@ -374,29 +347,6 @@ class Database(Keyspace):
         """Whether slots are so empty that finding a random key would probe many of them."""
         return self.count * _RANDOM_TRIES < SLOT_COUNT * self.longest
 
-    def random_keys(self, rng: random.Random, count: int) -> list[bytes]:
-        """`count` or slightly more random keys, uniformly chosen, perhaps repeated; barely slower than one.
-
-        Several keys are taken from one slot, at even steps: hashing puts keys of all ages into each slot, and
-        the steps spread over them. A slot is picked in proportion to its keys. Not for a sparse database.
-        """
-        slots, longest = self.slots, self.longest
-        keys: list[bytes] = []
-        for _ in range(0 if self._big_slots else _RANDOM_TRIES * count):
-            place = rng.random() * SLOT_COUNT
-            slot = int(place)
-            partition = slots[slot]
-            if partition and (size := max(count, len(partition))) > (place - slot) * longest:
-                there = list(partition)
-                if size == count:
-                    keys += there
-                else:
-                    first, step = int(rng.random() * size), size // count
-                    keys += [there[(first + nth) % size] for nth in range(0, count * step, step)]
-                if len(keys) >= count:
-                    return keys
-        return [key for _ in range(count) if (key := self.random_key(rng)) is not None]
-
     def _random_key_in_small(self, rng: random.Random, target: int) -> bytes:
         """A random key from the slots that are not big; `target` is a random number below their key count.
 
@@ -417,14 +367,6 @@ class Database(Keyspace):
                     return next(islice(small, target, None))
                 target -= len(small)
         raise AssertionError("count says more keys than the slots hold")
-
-    def expire_due(self, now_ms: int, limit: int) -> int:
-        """Removes up to `limit` expired keys; returns how many."""
-        removed = 0
-        while removed < limit and (key := self.deadlines.first_due(now_ms)) is not None:
-            self.expire_found(key, key_slot(key))
-            removed += 1
-        return removed
 
     def expire_due_fields(self, now_ms: int, limit: int) -> int:
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count."""

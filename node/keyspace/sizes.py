@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import sys
 
-from node.engine.keyspace.partition import Table
-from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, Value
 
 
@@ -19,18 +17,6 @@ def value_bytes(value: Value, samples: int = 5) -> int:
         return sys.getsizeof(value)
     size: int = value.memory_bytes(samples)
     return size
-
-
-def freed_bytes(database: Database, key: bytes, samples: int = 5) -> int:
-    """The bytes freed as soon as the key is removed. The key must exist."""
-    partition = _partition(database, key)
-    return partition.record_bytes(key) + partition.value_bytes(key, samples)
-
-
-def _partition(database: Database, key: bytes) -> Table:
-    partition = database.slots[key_slot(key)]
-    assert partition is not None, "the key is there"
-    return partition
 
 
 def table_bytes(database: Database) -> int:

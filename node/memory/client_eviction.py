@@ -12,23 +12,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from node.client.client import Client
 from node.config.config import Config
 from node.config.table import MAXMEMORY, MAXMEMORY_CLIENTS
 from node.observe.log import Log
 from node.observe.stats import Stats
-from node.client.session import Session
 
 
 class ClientEviction:
     """One per node; `tick` is called every 100 ms."""
 
     def __init__(
-        self, config: Config, log: Log, stats: Stats, sessions: Callable[[], Iterable[Session]]
+        self, config: Config, log: Log, stats: Stats, clients: Callable[[], Iterable[Client]]
     ) -> None:
         self._config = config
         self._log = log
         self._stats = stats
-        self._sessions = sessions
+        self._clients = clients
 
     def _limit_bytes(self) -> int:
         """0 means no limit. A percentage refers to maxmemory, and gives no limit if that is not set."""
@@ -39,28 +39,28 @@ class ClientEviction:
         limit_bytes = self._limit_bytes()
         if not limit_bytes:
             return
-        sizes = [(kept_bytes(session), session) for session in self._sessions() if _counts(session)]
+        sizes = [(kept_bytes(client), client) for client in self._clients() if _counts(client)]
         total_bytes = sum(size for size, _ in sizes)
         if total_bytes <= limit_bytes:
             return
-        for size, session in sorted(sizes, key=lambda each: each[0], reverse=True):
+        for size, client in sorted(sizes, key=lambda each: each[0], reverse=True):
             if total_bytes <= limit_bytes or not size:
                 break
-            if session.no_evict:
+            if client.no_evict:
                 continue
             total_bytes -= size
             self._stats.evicted_clients += 1
-            self._log.notice(f"Evicting client id={session.id}, which uses {size} bytes")
-            session.transport.close(after_output=False)
+            self._log.notice(f"Evicting client id={client.id}, which uses {size} bytes")
+            client.close()
 
 
-def _counts(session: Session) -> bool:
-    return not (session.is_replica or session.from_primary or session.moves_slots or session.closing)
+def _counts(client: Client) -> bool:
+    return not (client.is_replica or client.from_primary or client.moves_slots or client.closing)
 
 
-def kept_bytes(session: Session) -> int:
+def kept_bytes(client: Client) -> int:
     """The bytes buffered for a client."""
-    queue = session.queue
-    transport = session.transport
+    queue = client.transaction
+    transport = client
     queued_bytes = 0 if queue is None else queue.size_bytes
     return transport.output_bytes() + transport.pending_bytes() + queued_bytes

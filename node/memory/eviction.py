@@ -1,7 +1,7 @@
 """maxmemory: while memory use is above the limit, keys are evicted or writes are refused.
 
 When to measure. Redis checks before each command, since its allocator's figure is free to read; ours is not
-(`node.observe.memory`). So we measure at most once per reactor turn, spend at most `SHARE` of the time on it,
+(`node.observe.memory`). So we measure at most once per turn, spend at most `SHARE` of the time on it,
 and skip it while the process's private pages are below the limit. Between measurements we estimate: the last
 figure, plus the bytes received since times the recent memory growth per byte received.
 
@@ -11,9 +11,9 @@ continues in and between later turns, so lowering the limit stalls no client. Th
 with writers that fill memory faster than a slice frees it. So the last turn's growth is evicted at once,
 within `GROWTH_S`. These are CPU times, so that a busy machine evicts as much as an idle one.
 
-Freed memory is estimated key by key (`node.keyspace.sizes`) until the next measurement. When the policy
-leaves nothing to evict, `Guard.MEMORY` is set: commands that may need memory take the full path, where `gate`
-refuses them. `gate` measures again if anything has changed in the meantime, since that may have been a DEL.
+Freed memory is estimated key by key until the next measurement. When the policy
+leaves nothing to evict, `StateFlag.OUT_OF_MEMORY` is set: the dispatcher refuses commands that may need
+memory. `is_full` measures again if anything has changed in the meantime, since that may have been a DEL.
 
 Nothing is evicted on a replica that leaves eviction to its primary (replica-ignore-maxmemory), during
 loading, or while the node is paused or handing slots over, because others then rely on the data not changing.
@@ -33,26 +33,18 @@ import random
 import time
 from collections.abc import Callable
 
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
-from node.engine.crc16 import key_slot
-from node.engine.disposal import EVICTED
+from node.engine.keyspace.victims import Victims
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database
 from node.keyspace.disposal import Disposal
-from node.keyspace.evict import Choice, Victims, choice_of
-from node.keyspace.sizes import freed_bytes
 from node.observe.access import Accesses
 from node.observe.info import Sources
 from node.observe.log import Log
 from node.observe.memory import MemoryWatch
 from node.observe.stats import Stats
-from node.registry.registry import Command
-from node.registry.spec import Flag
-from node.client.session import Session
-
-OOM = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n"
 
 SHARE = 0.05
 LOOK_S = 0.01
@@ -62,7 +54,7 @@ GROWTH_S = 0.025
 GO_ON_MS = 2
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
-_BATCH_KEYS = 16
+_BATCH_KEYS = 64
 _GROWTH_MAX = 8.0
 _LEARN_BYTES = 4096
 
@@ -79,7 +71,7 @@ class Eviction:
         config: Config,
         log: Log,
         stats: Stats,
-        guards: Guards,
+        server_state: ServerState,
         databases: list[Database],
         changes: Changes,
         disposal: Disposal,
@@ -98,7 +90,7 @@ class Eviction:
         self._config = config
         self._log = log
         self._stats = stats
-        self._guards = guards
+        self._server_state = server_state
         self._changes = changes
         self._disposal = disposal
         self._watch = watch
@@ -106,7 +98,7 @@ class Eviction:
         self._turns = turns
         self._apply_removed = apply_removed
         self._later = later
-        self._victims = Victims(databases, rng or random.Random(), accesses.uses)
+        self._victims = Victims(databases, (rng or random).getrandbits(64))
         self.is_replica = is_replica
         self.is_allowed = is_allowed
         self.not_counted_bytes = not_counted_bytes
@@ -116,7 +108,7 @@ class Eviction:
         self._exceeded_since_s: float | None = None
         self._limit_bytes = 0
         self._slice_s = _SLICE_S
-        self._choice: Choice | None = None
+        self._evicts = False
         self._spared_until_s = 0.0
         self._goes_on = False
         self._forget_looks()
@@ -147,14 +139,13 @@ class Eviction:
                 f"maxmemory ({limit_bytes} bytes) is below the memory in use ({used_bytes} bytes): keys will "
                 "be evicted, and writes will be refused if that is not enough."
             )
-            self._settle(full=self._choice is None and self.is_allowed())  # refuse even the next request
+            self._settle(full=not self._evicts and self.is_allowed())  # refuse even the next request
 
     def _follow_policy(self) -> None:
-        config = self._config
-        self._choice = (
-            None if config[directives.IMPORT_MODE] else choice_of(config[directives.MAXMEMORY_POLICY])
-        )
-        self._victims.forget()
+        policy = self._config[directives.MAXMEMORY_POLICY]
+        self._evicts = policy != "noeviction" and not self._config[directives.IMPORT_MODE]
+        if self._evicts:
+            self._victims.choose(policy)
         if self._limit_bytes:
             self._looked_s = 0.0
             self._go_on_soon()
@@ -223,12 +214,12 @@ class Eviction:
 
     def is_full(self) -> bool:
         """Whether commands that may need memory (Flag.DENYOOM) are to be refused now."""
-        if Guard.MEMORY not in self._guards:
+        if StateFlag.OUT_OF_MEMORY not in self._server_state:
             return False
         if self._changes.total != self._changes_then:
             self._look(time.monotonic())
         self.turn()
-        return Guard.MEMORY in self._guards
+        return StateFlag.OUT_OF_MEMORY in self._server_state
 
     def is_over_limit(self) -> bool:
         """Measures now, and returns whether memory use is above the limit."""
@@ -241,7 +232,7 @@ class Eviction:
         return self._over_bytes > 0
 
     def _settle(self, *, full: bool) -> None:
-        self._guards.set(Guard.MEMORY, full)
+        self._server_state.set(StateFlag.OUT_OF_MEMORY, full)
 
     # Evicting
 
@@ -266,8 +257,7 @@ class Eviction:
             self._is_exact = False  # so the next turn measures again before it evicts
             self._settle(full=False)
             return
-        choice = self._choice
-        if choice is None or not self._evict(choice):
+        if not self._evicts or not self._evict():
             if not self._is_exact or self._over_bytes - self._freed_bytes <= 0:
                 self._look(time.monotonic())  # never refuse a command on an estimate
             self._settle(full=self._over_bytes > 0)
@@ -276,7 +266,7 @@ class Eviction:
         if self._expected_over() > 0:
             self._go_on_soon()
 
-    def _evict(self, choice: Choice) -> bool:
+    def _evict(self) -> bool:
         """Evicts within its time budget; False if more is needed but nothing is left to evict."""
         over_bytes = self._expected_over()
         received = max(0, self._stats.input_bytes - self._received_last)
@@ -290,44 +280,16 @@ class Eviction:
         freed_bytes = 0
         is_more = True
         while is_more and freed_bytes < over_bytes:
-            freed, is_more = self._evict_some(choice, samples, int(over_bytes - freed_bytes) + 1)
+            wanted_bytes = int(over_bytes - freed_bytes) + 1
+            count, freed = self._victims.evict(samples, self._accesses.now_ms, wanted_bytes, _BATCH_KEYS)
+            is_more = count > 0
+            self._stats.evicted_keys += count
             freed_bytes += freed
             self._apply_removed()
             if time.thread_time() > (growth_end_s if freed_bytes < owed_bytes else end_s):
                 break
         self._freed_bytes += freed_bytes
         return is_more
-
-    def _evict_some(self, choice: Choice, samples: int, wanted_bytes: int) -> tuple[int, bool]:
-        """Evicts up to `_BATCH_KEYS` keys; returns the estimated bytes freed, and False if none are left."""
-        told = None
-        if not self.is_replica():
-            told = b"UNLINK" if self._config[directives.LAZYFREE_LAZY_EVICTION] else b"DEL"
-        removed, freed = self._victims.remove_records(
-            choice, samples, self._accesses.now_ms, wanted_bytes, _BATCH_KEYS
-        )
-        if removed:
-            for database, key in removed:
-                self._tell(database, key, told)
-            return freed, True
-        for _ in range(_BATCH_KEYS):
-            victim = self._victims.next(choice, samples, self._accesses.rank)
-            if victim is None:
-                return freed, False
-            database, key = victim
-            freed += freed_bytes(database, key)
-            slot = key_slot(key)
-            database.free(key, slot, EVICTED)
-            database.trim(slot)
-            self._tell(database, key, told)
-            if freed >= wanted_bytes:
-                break
-        return freed, True
-
-    def _tell(self, database: Database, key: bytes, told: bytes | None) -> None:
-        """Records an eviction; `told` is the name of the command to propagate, if any."""
-        self._changes.key_evicted(database.index, key, None if told is None else [told, key])
-        self._stats.evicted_keys += 1
 
     def _go_on_soon(self) -> None:
         if not self._goes_on:
@@ -344,15 +306,7 @@ class Eviction:
         if self._limit_bytes:
             self.turn()
 
-    # The gate and INFO
-
-    def gate(self, session: Session, command: Command, _argv: list[bytes]) -> bytes | None:
-        """Refuses commands that may need memory while it is full. Other commands may still be queued in a
-        transaction, so that one can empty a full node; client-query-buffer-limit bounds the queue itself.
-        """
-        if Guard.MEMORY not in self._guards or session.from_primary or not command.flags & Flag.DENYOOM:
-            return None
-        return OOM if self.is_full() else None
+    # INFO
 
     def info_memory(self) -> Sources:
         """Fields of INFO memory."""

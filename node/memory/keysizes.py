@@ -16,12 +16,13 @@ from collections.abc import Callable, Iterator
 
 from node.base.clock import Clock
 from node.base.timers import Timers
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.long_replies import SLICE_S
 from node.client.registry import POSTPONED, Clients
-from node.memory.size_counts import Census
 from node.keyspace.database import Database
+from node.memory.size_counts import Census
 from node.observe.info import Fields
-from node.client.session import Block, Session
 
 _PART_KEYS = 512
 _NAMES = {
@@ -42,10 +43,10 @@ Sizes = Counter[tuple[bytes, int]]
 class _Asked:
     """A client waiting for a count that starts after its request."""
 
-    __slots__ = ("reply", "session")
+    __slots__ = ("client", "reply")
 
-    def __init__(self, session: Session, reply: Callable[[], bytes]) -> None:
-        self.session = session
+    def __init__(self, client: Client, reply: Callable[[], bytes]) -> None:
+        self.client = client
         self.reply = reply
 
 
@@ -62,21 +63,21 @@ class KeySizes:
         self._next: list[_Asked] = []
         self._walk: Iterator[None] = iter(())
 
-    def answer(self, session: Session, reply: Callable[[], bytes]) -> bytes | Block:
+    def answer(self, client: Client, reply: Callable[[], bytes]) -> bytes | Block:
         """The INFO reply, built by `reply` from `fields`; a Block if counting takes more than one slice. In
         that case a client that cannot block, in a transaction or a script, gets an empty section.
         """
-        asked = _Asked(session, reply)
+        asked = _Asked(client, reply)
         if not self._counting:
             self._begin()
             if self._goes_on():
-                if session.deny_blocking:
+                if client.in_unit:
                     return reply()
                 self._counting.append(asked)
                 self._later()
                 return self._block(asked)
             return self._told(asked)
-        if session.deny_blocking:
+        if client.in_unit:
             return reply()
         self._next.append(asked)
         return self._block(asked)
@@ -124,7 +125,7 @@ class KeySizes:
         self._timers.at(self._clock.update_steady() + 1, self._work)
 
     def _work(self) -> None:
-        with self._clients.working_for(asked.session for asked in self._counting):
+        with self._clients.working_for(asked.client for asked in self._counting):
             if self._counting and self._goes_on():
                 self._later()
                 return
@@ -132,8 +133,8 @@ class KeySizes:
         sizes = self._sizes
         for asked in counting:
             self._sizes = sizes
-            with self._clients.working_for([asked.session]):
-                self._clients.unblock(asked.session, self._told(asked))
+            with self._clients.working_for([asked.client]):
+                self._clients.unblock(asked.client, self._told(asked))
         self._counting, self._next = self._next, []
         if self._counting:
             self._begin()

@@ -12,12 +12,12 @@ from functools import cached_property
 from typing import Any
 
 from node.base.integers import INT64_MAX, INT64_MIN
+from node.client.client import Client
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
 from node.modules.values import BY_TYPE_NAME, Hash
 from node.modules.writes import WRITES
-from node.client.call import Call
 from node.values.strings import as_bytes
 
 
@@ -175,22 +175,22 @@ def _check_slot(key: bytes, slot: int) -> None:
 
 
 class ModuleCall:
-    """The context of a module's running command; it has all attributes of `node.client.call.Call`."""
+    """The context of a module's running command; it has all attributes of `node.client.client.Client`."""
 
-    def __init__(self, call: Call) -> None:
-        self._call = call
+    def __init__(self, call: Client) -> None:
+        self.client = call
         self._databases: dict[Database, ModuleDatabase] = {}
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._call, name)
+        return getattr(self.client, name)
 
     @property
     def db(self) -> ModuleDatabase:
-        return self._database(self._call.db)
+        return self._database(self.client.db)
 
     @cached_property
     def databases(self) -> list[ModuleDatabase]:
-        return [self._database(db) for db in self._call.databases]
+        return [self._database(db) for db in self.client.databases]
 
     def _database(self, db: Database) -> ModuleDatabase:
         if db not in self._databases:
@@ -199,20 +199,20 @@ class ModuleCall:
 
     def rewrite(self, *commands: list[bytes]) -> None:
         """Propagates these commands (possibly none) instead of the running one, which has changed a key."""
-        WRITES.record(self._call.changes)
-        self._call.rewrite(*commands)
+        WRITES.record(self.client.changes)
+        self.client.rewrite(*commands)
 
     def read(self, key: bytes) -> Value | None:
         """The value of any key of the request; counts a hit or a miss."""
-        return self.db.read(key, key_slot(key), self._call.now_ms)
+        return self.db.read(key, key_slot(key), self.client.now_ms)
 
     def inspect(self, key: bytes) -> Value | None:
         """Like `read`, but a miss triggers no notification."""
-        return self.db.inspect(key, key_slot(key), self._call.now_ms)
+        return self.db.inspect(key, key_slot(key), self.client.now_ms)
 
     def peek(self, key: bytes) -> Value | None:
         """Like `read`, without counting."""
-        return self.db.peek(key, key_slot(key), self._call.now_ms)
+        return self.db.peek(key, key_slot(key), self.client.now_ms)
 
     def remove(self, key: bytes) -> Value | None:
         """Removes any key of the request and returns its value."""

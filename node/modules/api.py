@@ -6,6 +6,7 @@ These names are stable; other parts of the node may change with any version.
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.client.blocks import Block
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import EventClass
 from node.modules.access import ModuleCall as Call
@@ -37,7 +38,6 @@ from node.registry.spec import (
 )
 from node.resp.encode import EMPTY_ARRAY, OK, ONE, ZERO, array, bulk, bulks, simple
 from node.resp.encode import integer as number
-from node.client.session import Block
 
 __all__ = [
     "ACCESS",

@@ -22,13 +22,12 @@ from typing import Any, ClassVar, Self
 
 import hiredis
 
+from node.client.client import Client
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy, Value
 from node.modules.writes import WRITES
 from node.registry.spec import DECLARED
-from node.client.call import Call
-from node.client.session import Gone, Session
 from node.values.limits import DEFAULT, Limits
 
 _KEY = b"value"
@@ -51,8 +50,7 @@ class _Workbench:
     def __init__(self) -> None:
         policy, changes = Policy(), Changes()
         policy.expires = False  # expired fields are hidden, as on a replica
-        self._call = Call([Database(0, changes, policy)], changes, bytearray(), 0)
-        Session(0, self._call, Gone(), b"", b"")
+        self._call = Client(0, [Database(0, changes, policy)], changes, bytearray())
         self._specs: dict[bytes, Any] = {spec.name: spec for spec in DECLARED}
 
     def run(

@@ -18,8 +18,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
+from node.registry.command import Command
 from node.registry.keyspec import Index, KeyNum, KeySpec, Range
-from node.registry.registry import Command, Table
+from node.registry.registry import Table
 from node.registry.spec import DECLARED, CommandSpec, Flag
 
 _numbers = count(1)

@@ -1,6 +1,6 @@
 """Lets a module's command call the server's commands.
 
-All calls from one handler form a unit (`node.client.queue.Units`): other clients see all of it or nothing.
+All calls from one handler form a unit (`node.dispatch.dispatcher`): other clients see all of it or nothing.
 These calls are propagated to replicas and the AOF between MULTI and EXEC, instead of the module's command. So
 replicas do not need the module, and results that depend on a clock or on chance are the same everywhere.
 """
@@ -13,20 +13,21 @@ from typing import Any
 import hiredis
 
 from node.base.errors import CommandError
+from node.client.client import Client
+from node.dispatch.dispatcher import Dispatcher
 from node.engine.crc16 import key_slot
 from node.modules.access import ModuleCall
 from node.modules.writes import WRITES, MisuseError
-from node.registry.registry import Command, Table
+from node.registry.command import Command
+from node.registry.registry import Table
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
-from node.client.call import Call
-from node.client.queue import Units
 
 
 class Commands:
     """The commands that one handler may call; `needs=Commands` passes it as the handler's first argument."""
 
-    def __init__(self, table: Table, units: Callable[[], Units], spec: CommandSpec) -> None:
+    def __init__(self, table: Table, units: Callable[[], Dispatcher], spec: CommandSpec) -> None:
         self._table = table
         self._units = units
         self._title = spec.name.decode()
@@ -46,21 +47,21 @@ class Commands:
 
     def reply(self, call: ModuleCall, *words: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
-        return self._run(call.session.call, list(words))
+        return self._run(call.client, list(words))
 
-    def _run(self, call: Call, argv: list[bytes]) -> bytes:
+    def _run(self, call: Client, argv: list[bytes]) -> bytes:
         WRITES.record(call.changes)
         if call.changes.log:
             raise MisuseError(f"{self._title} calls commands after changing a key directly")
         command = self._found(argv)
-        session, before = call.session, (call.db, call.slot, call.reply)
+        client, before = call, (call.db, call.slot, call.reply)
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
         slots = list(map(key_slot, keys))
-        if not session.from_primary and not all(call.served[slot] for slot in slots):
+        if not client.from_primary and not all(call.served[slot] for slot in slots):
             return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
         call.reply = RESP2
         try:
-            return self._units().run_within(session, command, argv, slots[0] if slots else call.slot)
+            return self._units().run_within(client, command, argv)
         finally:
             call.db, call.slot, call.reply = before
 

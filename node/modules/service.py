@@ -23,21 +23,23 @@ from pathlib import Path
 from typing import Any
 
 from node.base.errors import CommandError
-from node.base.tokens import quote
+from node.base.quoting import quote
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.config.config import Config
+from node.dispatch.dispatcher import Dispatcher
 from node.modules.access import ModuleCall
 from node.modules.loader import ModuleError, Source, check, described, hung_together, others_code, read
 from node.modules.native import Commands
 from node.modules.writes import WRITES
 from node.observe.info import Fields
 from node.observe.log import Log
-from node.registry.registry import Command, Runner, Table
+from node.registry.command import Command
+from node.registry.registry import Runner, Table
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import Encoder, array, bulk, bulks, error
 from node.resp.encode import integer as number
-from node.client.queue import Units
-from node.client.session import Block, Session
 
 _API = 1
 _PLAIN = re.compile(rb"[A-Za-z0-9_./:=,+-]+")
@@ -80,7 +82,7 @@ class Modules:
         log: Log,
         clients: Clients,
         categories: Callable[[], Sequence[str]],
-        units: Callable[[], Units],
+        units: Callable[[], Dispatcher],
         on_change: Sequence[Callable[[Table], None]],
     ) -> None:
         self._config = config
@@ -173,14 +175,14 @@ class Modules:
             if type(reply) is bytes and reply:
                 return reply
             if isinstance(reply, Block):
-                if may_wait and not call.session.deny_blocking:
+                if may_wait and not call.in_unit:
                     return reply
                 reply.cancel()
                 return failed("it must not block here")
             return failed(f"it returned {type(reply).__name__} instead of a reply")
 
         def run_as_unit(call: Any, argv: list[bytes]) -> bytes | Block:
-            with self._units().unit(call.session):
+            with self._units().unit(call):
                 try:
                     reply = run(call, argv)
                 finally:
@@ -211,7 +213,7 @@ class Modules:
         module = self.by_name.get(name)
         if module is None:
             raise ModuleError("no such module with that name")
-        if any(self._waits_in(module, session) for session in self._clients):
+        if any(self._waits_in(module, client) for client in self._clients):
             raise ModuleError(
                 "the module has blocked clients. Please wait for them to be unblocked and try again"
             )
@@ -220,9 +222,11 @@ class Modules:
             with others_code("on_unload raised"):
                 on_unload()
         gone = set(module.commands)
-        for session in self._clients:
-            if session.queue is not None and any(each.command in gone for each in session.queue.requests):
-                session.queue.broken = True
+        for client in self._clients:
+            if client.transaction is not None and any(
+                each in gone for each, _ in client.transaction.requests()
+            ):
+                client.transaction.is_broken = True
         assert self._table is not None, "bind comes first"
         self._table.remove(command.name for command in module.holders)
         del self.by_name[name]
@@ -230,8 +234,8 @@ class Modules:
         self._changed()
         self._log.notice(f"Module {module.source.name} unloaded")
 
-    def _waits_in(self, module: Module, session: Session) -> bool:
-        return session.blocked is not None and session.last_command in module.commands
+    def _waits_in(self, module: Module, client: Client) -> bool:
+        return client.blocked is not None and client.last_command in module.commands
 
     # Reporting
 

@@ -1,4 +1,4 @@
-"""What the data plane uses of the I/O threads: see io_threads.pyx."""
+"""What the event loop uses of the I/O threads: see io_threads.pyx."""
 
 from libc.stdint cimport int64_t, uint32_t
 
@@ -82,7 +82,7 @@ cdef class IoThreads:
     cdef Thread* _threads
     cdef void* _ids
     cdef int _main_epoll
-    cdef int _threshold  # in the units of the plane's load
+    cdef int _threshold  # in the units of the event loop's load
     cdef int _turn
     cdef Batch* _batch  # the batches being served, oldest first
     cdef size_t _position
@@ -91,6 +91,7 @@ cdef class IoThreads:
 
     cdef Note* next_note(self, bint is_within) noexcept
     cdef void follow(self, int load) noexcept
+    cdef bint may_sleep(self) noexcept
     cdef bint holds(self, int fd) noexcept
     cdef bint has_handed_in(self, int fd) noexcept
     cdef bint wants(self, int fd, int64_t now_ms) noexcept

@@ -4,11 +4,11 @@
 A short command spends most of its time in the kernel, in `recv` and `send`. With `io-threads` above 1 and
 enough active clients, sockets are given to threads that never hold the GIL or touch a Python object.
 
-**Ownership.** A socket belongs to one thread or to the reactor. A thread receives once, hands in the data,
+**Ownership.** A socket belongs to one thread or to the event loop. A thread receives once, hands in the data,
 and does not read that socket again until it gets NEXT. So a client's requests are served in order, and no
 input piles up when the main thread is slow. All output of the socket goes through its thread, in order.
-`leave` takes back a connection in any unusual state (blocked, subscribed, in a transaction, not reading its
-output, …), and the reactor then serves it as if there were no threads.
+`leave` takes back a connection in any unusual state (blocked, subscribed, tracking keys, not reading its
+output, …), and the event loop then serves it as if there were no threads.
 
 **Communication** is by batches of notes. The sender pushes a filled batch onto the receiver's stack, and the
 receiver takes the whole stack: two atomic operations, no locks. An eventfd wakes the receiver, but only if it
@@ -28,7 +28,7 @@ from libc.stdlib cimport calloc, free, realloc
 from libc.string cimport memcpy
 
 from node.base.crash cimport prepare_thread
-from node.net.epoll cimport (
+from node.net.system cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLET, EPOLLHUP, EPOLLIN, EPOLLRDHUP, epoll_create1, epoll_ctl,
     epoll_event, epoll_wait,
 )
@@ -89,14 +89,14 @@ cdef extern from "<pthread.h>" nogil:
 
 
 cdef enum:
-    LINES = 65536  # sockets with a higher descriptor stay with the reactor
+    LINES = 65536  # sockets with a higher descriptor stay with the event loop
     BATCH_BYTES = 262144
     RECEIVE_BYTES = 65536
     RECEIVE_BYTES_MIN = CAPACITY_BYTES_MIN  # with less free space, the batch is handed in first
     EVENTS_MAX = 512
     SPARE_MAX = 4
     READY_MAX = 32768
-    REST_MS = 1000  # a socket that was taken back stays with the reactor this long
+    REST_MS = 1000  # a socket that was taken back stays with the event loop this long
 
 
 cdef void* _map(size_t size) noexcept nogil:
@@ -401,21 +401,19 @@ cdef class IoThreads:
         self.is_active = False
         self._has_ended = True
 
-    def may_sleep(self) -> bool:
-        """Call before the reactor sleeps; False if input has been handed in."""
+    cdef bint may_sleep(self) noexcept:
+        """Call before the event loop sleeps; False if input has been handed in."""
         set_to(&self._office.sleeps, 1)
-        if not self.has_input():
+        if self._batch == NULL and top_of(&self._office.handed_in) == NULL:
             return True
         set_to(&self._office.sleeps, 0)
         return False
 
-    def has_input(self) -> bool:
-        return self._batch != NULL or top_of(&self._office.handed_in) != NULL
-
-    def readable(self) -> None:
-        """Clears the eventfd that woke the reactor."""
+    def readable(self) -> bool:
+        """Clears the eventfd that woke the event loop."""
         cdef uint64_t ignored
         read(self._office.alarm, &ignored, 8)
+        return True
 
     def writable(self) -> None:
         raise AssertionError("nobody waits until an alarm is writable")
@@ -465,18 +463,18 @@ cdef class IoThreads:
             self.is_active = False
 
     cdef bint holds(self, int fd) noexcept:
-        return fd < LINES and self._lines[fd].is_threaded
+        return 0 <= fd < LINES and self._lines[fd].is_threaded
 
     cdef bint has_handed_in(self, int fd) noexcept:
         return self._lines[fd].is_handed_in
 
     cdef bint wants(self, int fd, int64_t now_ms) noexcept:
-        return self.is_active and fd < LINES and (
+        return self.is_active and 0 <= fd < LINES and (
             now_ms - self._lines[fd].left_ms > REST_MS or not self._threshold
         )
 
     cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1:
-        """Moves a socket from the reactor to a thread, which first sends `data`. No TLS: `ssl` is NULL."""
+        """Moves a socket from the event loop to a thread, which first sends `data`. No TLS: `ssl` is NULL."""
         cdef Line* line = &self._lines[fd]
         cdef epoll_event unused
         epoll_ctl(self._main_epoll, EPOLL_CTL_DEL, fd, &unused)
@@ -532,13 +530,10 @@ cdef class IoThreads:
             for number in range(self.count)
         ]
 
-    def has(self, int fd) -> bool:
-        return self.holds(fd)
-
     def leave(self, int fd, int mask, int64_t now_ms) -> tuple[bytes, int]:
         """Takes a socket back from its thread; returns the unsent output and how much of it is encrypted.
 
-        `mask` has the events that the reactor waits for from now on; 0 if the connection is closing.
+        `mask` has the events that the event loop waits for from now on; 0 if the connection is closing.
         """
         cdef Line* line = &self._lines[fd]
         cdef Thread* thread = &self._threads[line.thread]

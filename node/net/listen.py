@@ -17,17 +17,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from node.compiled.accepting import Entrance, accept
+from node.net.accepting import accept
 from node.resp.accepting import ACCEPT_PAUSE_MS
-
-AT_MAX_CLIENTS = b"-ERR max number of clients reached\r\n"
-PROTECTED = (
-    b"-DENIED Shoal is running in protected mode because protected mode is enabled and no password is set "
-    b"for the default user. In this mode connections are only accepted from the loopback interface. To "
-    b"connect from other hosts, set a password for the default user, or disable protected mode with "
-    b"'CONFIG SET protected-mode no' from a loopback connection (or --protected-mode no at the start) if the "
-    b"node cannot be reached from outside networks.\r\n"
-)
 
 _NO_SUCH_ADDRESS = frozenset(
     (
@@ -42,10 +33,9 @@ _NO_SUCH_ADDRESS = frozenset(
 _OUT_OF_DESCRIPTORS = frozenset((errno.EMFILE, errno.ENFILE))
 _WARNING_PERIOD_S = 1.0
 _KEEPIDLE_MAX_S = 32767  # the maximum on Linux
-_NOT_BLOCKING = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
 
 
-Accepted = Callable[[socket.socket, str, str], None]
+Accepted = Callable[[int, bytes, bytes], None]
 """Takes a new connection, the peer's address and our own."""
 
 
@@ -142,12 +132,12 @@ class ListenerDeps(NamedTuple):
     """What a listener needs of the rest of the node."""
 
     warn: Callable[[str], None]
-    watch: Callable[[int, int], None]  # sets the events that the reactor waits for on a descriptor
+    watch: Callable[[int, int], None]  # sets the events that the event loop waits for on a descriptor
     after: Callable[[int, Callable[[], None]], object]  # schedules a callback after a delay in milliseconds
 
 
 class Listener:
-    """A listening socket as the reactor sees it; `accepted` gets each connection that `entrance` does not.
+    """A listening socket as the event loop sees it; `accepted` gets each connection.
 
     `accepts_per_turn` limits the connections accepted in one turn. One descriptor is held in reserve. When
     the process runs out, it is used to accept and close a connection that would otherwise keep the listener
@@ -160,12 +150,9 @@ class Listener:
         accepted: Accepted,
         accepts_per_turn: Callable[[], int],
         deps: ListenerDeps,
-        entrance: Entrance | None = None,
     ) -> None:
         self.socket = listener
-        self._family = listener.family
         self._address = _only_address(listener)
-        self._entrance = entrance
         self._accepted = accepted
         self._accepts_per_turn = accepts_per_turn
         self._deps = deps
@@ -180,7 +167,7 @@ class Listener:
     def readable(self) -> bool:
         """Accepts new connections. They leave nothing to settle."""
         try:
-            accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._entrance, self._take)
+            accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._accepted)
         except OSError as failed:
             if time.monotonic() - self._warned_s >= _WARNING_PERIOD_S:
                 self._warned_s = time.monotonic()
@@ -188,10 +175,6 @@ class Listener:
             if failed.errno not in _OUT_OF_DESCRIPTORS or not self._turn_away():
                 self.pause()
         return True
-
-    def _take(self, descriptor: int, address: bytes, local_address: bytes) -> None:
-        client = socket.socket(self._family, _NOT_BLOCKING, 0, descriptor)
-        self._accepted(client, address.decode(), local_address.decode())
 
     def _turn_away(self) -> bool:
         """Accepts and closes the next connection; False if even that fails."""

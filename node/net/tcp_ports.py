@@ -1,7 +1,7 @@
 """The client ports: a plain one and a TLS one, on all addresses of `bind`.
 
-A connection to the TLS port starts as a `Handshake`. The reactor serves it like a connection, but it has no
-session until it completes. Handshakes count towards the client limit, and each may take at most
+A connection to the TLS port starts as a `Handshake`. The event loop serves it like a connection, but it has
+no client until it completes. Handshakes count towards the client limit, and each may take at most
 HANDSHAKE_TIMEOUT_S, so that a silent peer cannot hold resources for long.
 """
 
@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from node.compiled.accepting import Entrance
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.net.listen import Accepted, Listener, ListenerDeps, ListenError, set_tcp_options, tcp_listeners
-from node.net.reactor import Reactor
+from node.net.loop import EventLoop
 from node.tls.socket import TlsSocket
 
 HANDSHAKE_TIMEOUT_S = 10.0
@@ -29,17 +28,15 @@ class TcpPort:
         accepts_per_turn: Directive[int],
         config: Config,
         deps: ListenerDeps,
-        reactor: Reactor,
+        loop: EventLoop,
         accepted: Accepted,
-        entrance: Entrance | None = None,
     ) -> None:
         self._port = port
         self._accepts_per_turn = accepts_per_turn
         self._config = config
         self._deps = deps
-        self._reactor = reactor
+        self._loop = loop
         self._accepted = accepted
-        self._entrance = entrance
         self._listeners: list[Listener] = []
         self._bound: tuple[tuple[str, ...], int] = ((), 0)
         config.on_change_of((directives.BIND, port), self._open_again)
@@ -55,7 +52,7 @@ class TcpPort:
 
     def close(self) -> None:
         for listener in self._listeners:
-            self._reactor.remove(listener.socket.fileno())
+            self._loop.remove(listener.socket.fileno())
             listener.close()
         self._listeners.clear()
 
@@ -64,11 +61,9 @@ class TcpPort:
         if port:
             for each in tcp_listeners(addresses, port, config[directives.TCP_BACKLOG]):
                 set_tcp_options(each, config[directives.TCP_KEEPALIVE])
-                listener = Listener(
-                    each, self._accepted, lambda: config[per_turn], self._deps, self._entrance
-                )
+                listener = Listener(each, self._accepted, lambda: config[per_turn], self._deps)
                 self._listeners.append(listener)
-                self._reactor.add(each.fileno(), listener)
+                self._loop.add(each.fileno(), listener)
         self._bound = (addresses, port)
 
     def _follow_keepalive(self, keepalive_s: int) -> None:
@@ -98,14 +93,14 @@ class Ended(Protocol):
 class Handshake:
     """A TLS handshake in progress. `deadline_s` is in `time.monotonic()` seconds."""
 
-    __slots__ = ("_ended", "_reactor", "address", "deadline_s", "local_address", "socket")
+    __slots__ = ("_ended", "_loop", "address", "deadline_s", "local_address", "socket")
 
     def __init__(
         self,
         socket: TlsSocket,
-        address: str,
-        local_address: str,
-        reactor: Reactor,
+        address: bytes,
+        local_address: bytes,
+        loop: EventLoop,
         deadline_s: float,
         ended: Ended,
     ) -> None:
@@ -113,9 +108,9 @@ class Handshake:
         self.address = address
         self.local_address = local_address
         self.deadline_s = deadline_s
-        self._reactor = reactor
+        self._loop = loop
         self._ended: Ended | None = ended
-        reactor.add(socket.fileno(), self)
+        loop.add(socket.fileno(), self)
 
     def readable(self) -> None:
         if self._ended is None:
@@ -126,7 +121,7 @@ class Handshake:
             self.end(str(failed))
             return
         if events:
-            self._reactor.modify(self.socket.fileno(), events)
+            self._loop.modify(self.socket.fileno(), events)
         else:
             self.end(None)
 
@@ -136,11 +131,11 @@ class Handshake:
         self.end("the connection was closed during the TLS handshake")
 
     def end(self, failure: str | None) -> None:
-        """Removes the socket from the reactor, and closes it on failure."""
+        """Removes the socket from the event loop, and closes it on failure."""
         ended, self._ended = self._ended, None
         if ended is None:
             return
-        self._reactor.remove(self.socket.fileno())
+        self._loop.remove(self.socket.fileno())
         if failure is not None:
             self.socket.close()
         ended(self, failure)

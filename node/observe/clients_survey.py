@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from node.base.clock import Clock
+from node.client.client import Client
 from node.client.lines import count_seen, not_at_rest
-from node.client.session import Session
 
 ASKED_AT_ONCE = 256
 STEP_CLIENTS = 2048
@@ -36,14 +36,14 @@ class Buffers:
     client_input: int = 0
     replica_input: int = 0
 
-    def add(self, sessions: Collection[Session], now_ms: int) -> None:
-        self.active += count_seen(sessions, now_ms - _ACTIVE_MS)
-        for session in not_at_rest(sessions):
-            transport = session.transport
+    def add(self, clients: Collection[Client], now_ms: int) -> None:
+        self.active += count_seen(clients, now_ms - _ACTIVE_MS)
+        for client in not_at_rest(clients):
+            transport = client
             output, pending = transport.output_bytes(), transport.pending_bytes()
             self.longest_input = max(self.longest_input, pending)
             self.longest_output = max(self.longest_output, output)
-            if session.is_replica:
+            if client.is_replica:
                 self.replicas += 1
                 self.replica_output += output
                 self.replica_input += pending
@@ -53,42 +53,42 @@ class Buffers:
 
 
 class ClientsSurvey:
-    """`sessions` is a live view of all sessions."""
+    """`clients` is a live view of all clients."""
 
-    def __init__(self, sessions: Mapping[int, Session], clock: Clock) -> None:
-        self._sessions = sessions
+    def __init__(self, clients: Mapping[int, Client], clock: Clock) -> None:
+        self._clients = clients
         self._clock = clock
         self._looked: tuple[int, int] | None = None  # the client count and time of the last survey
-        self._left: list[Session] = []  # not yet surveyed in the current pass
+        self._left: list[Client] = []  # not yet surveyed in the current pass
         self._began_ms = 0  # of the last pass
-        self._size = 0  # sessions per step
+        self._size = 0  # clients per step
         self._gathered = Buffers()
         self.told = Buffers()
 
     def __len__(self) -> int:
-        return len(self._sessions)
+        return len(self._clients)
 
     def look(self) -> Buffers:
         """The current totals, or totals from within the last second."""
-        if len(self._sessions) > ASKED_AT_ONCE:
+        if len(self._clients) > ASKED_AT_ONCE:
             return self.told
-        count, now_ms = len(self._sessions), self._clock.steady_ms
+        count, now_ms = len(self._clients), self._clock.steady_ms
         if self._looked is None or count != self._looked[0] or now_ms - self._looked[1] >= _KEPT_MS:
             self._looked = count, now_ms
             self.told = Buffers()
-            self.told.add(self._sessions.values(), now_ms)
+            self.told.add(self._clients.values(), now_ms)
         return self.told
 
     def step(self) -> None:
         """Called by the cron in each round."""
-        if len(self._sessions) <= ASKED_AT_ONCE:
+        if len(self._clients) <= ASKED_AT_ONCE:
             self._left.clear()
             return
         if not self._left:
             if 0 <= self._clock.steady_ms - self._began_ms < _PASS_MS:
                 return
             self._began_ms = self._clock.steady_ms
-            self._left = list(self._sessions.values())
+            self._left = list(self._clients.values())
             self._size = STEP_CLIENTS if len(self._left) <= STEP_CLIENTS else -(-len(self._left) // _STEPS)
             self._gathered = Buffers()
         self._gathered.add(self._left[-self._size :], self._clock.steady_ms)

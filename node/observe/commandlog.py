@@ -15,14 +15,14 @@ from collections import deque
 from itertools import islice
 from typing import NamedTuple
 
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import Directive
 from node.observe.info import Of, Sources
 from node.observe.redaction import redacted
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import Flag
-from node.client.session import Session
 
 
 class LoggedCall(NamedTuple):
@@ -48,7 +48,7 @@ class CallLog:
     def __len__(self) -> int:
         return len(self._calls)
 
-    def add(self, session: Session, command: Command, argv: list[bytes], cost: int) -> None:
+    def add(self, client: Client, command: Command, argv: list[bytes], cost: int) -> None:
         """Logs a call, unless its command has SKIP_SLOWLOG."""
         config = self._config
         if command.flags & Flag.SKIP_SLOWLOG:
@@ -58,7 +58,7 @@ class CallLog:
             config[directives.SLOWLOG_ENTRY_MAX_ARGC],
             config[directives.SLOWLOG_ENTRY_MAX_STRING_LEN],
         )
-        entry = LoggedCall(self.next_id, int(time.time()), cost, words, session.address, session.name)
+        entry = LoggedCall(self.next_id, int(time.time()), cost, words, client.address, client.name)
         self._calls.appendleft(entry)
         self.next_id += 1
         while len(self._calls) > config[self._max_len]:
@@ -92,27 +92,27 @@ class CommandLog:
         self._slow_count = 0
         self._slow_ms = self._slowest_ms = 0.0
 
-    def hear_slow(self, session: Session, command: Command, argv: list[bytes], elapsed_ns: int) -> None:
+    def hear_slow(self, client: Client, command: Command, argv: list[bytes], elapsed_ns: int) -> None:
         """Called for a call that may have been slow: see node.observe.commandstats."""
         threshold_us, took_us = self._config[directives.SLOWLOG_LOG_SLOWER_THAN], elapsed_ns // 1000
         if threshold_us < 0 or took_us < threshold_us:
             return
-        self.slow.add(session, command, argv, took_us)
+        self.slow.add(client, command, argv, took_us)
         if not command.flags & Flag.SKIP_SLOWLOG:
             self._slow_count += 1
             self._slow_ms += took_us / 1000
             self._slowest_ms = max(self._slowest_ms, took_us / 1000)
 
     def hear_large(
-        self, session: Session, command: Command, argv: list[bytes], request_bytes: int, reply_bytes: int
+        self, client: Client, command: Command, argv: list[bytes], request_bytes: int, reply_bytes: int
     ) -> None:
         """Called for a call with a large request, reply or both: see node.observe.closer_look."""
         limit_bytes = self._config[directives.COMMANDLOG_REQUEST_LARGER_THAN]
         if 0 <= limit_bytes <= request_bytes:
-            self.large_requests.add(session, command, argv, request_bytes)
+            self.large_requests.add(client, command, argv, request_bytes)
         limit_bytes = self._config[directives.COMMANDLOG_REPLY_LARGER_THAN]
         if 0 <= limit_bytes <= reply_bytes:
-            self.large_replies.add(session, command, argv, reply_bytes)
+            self.large_replies.add(client, command, argv, reply_bytes)
 
     def info(self) -> Sources:
         """Fields of INFO stats, as Redis 8.8 has them."""

@@ -1,14 +1,6 @@
 """Command timing: INFO commandstats and latencystats, LATENCY HISTOGRAM, and the reporting of slow calls.
 
-Reading the clock twice per command would add a tenth to the cost of a pipelined GET, and for some requests it
-would tell us little. Those always take about the same short time (`Command.short_words`: SET and commands
-flagged fast, with few arguments), so the data plane times them in *runs*. A run is a series of a client's
-buffered requests for the same command. The clock is read at its start and end, and each call is counted with
-the mean, so the sum is exact. All other requests are timed individually, as is a request that is alone in its
-chunk, runs in Python, or runs in a transaction or script. So times are exact for a client that does not
-pipeline.
-
-Only an individually timed call can be reported as slow. If a threshold (slowlog-log-slower-than,
+`node.dispatch.observers` times the calls, most of them in runs. If a threshold (slowlog-log-slower-than,
 latency-monitor-threshold) is below `RUNS_FROM_NS`, all calls are timed individually and pay for it.
 
 `node.registry.call_counts` holds the histograms.
@@ -20,17 +12,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.info import Fields
-from node.registry.registry import Command, Table
-from node.client.session import Session
+from node.registry.command import Command
+from node.registry.registry import Table
 
 RUNS_FROM_NS = 1_000_000
 _NEVER_NS = 1 << 62
 
-OnSlow = Callable[[Session, Command, list[bytes], int], None]
-"""Session, command, request, nanoseconds."""
+OnSlow = Callable[[Client, Command, list[bytes], int], None]
+"""Client, command, request, nanoseconds."""
 
 
 class Timing:
@@ -45,7 +38,6 @@ class Timing:
         self.slow_ns = _NEVER_NS
         self.by_run = True
         self.tracking = True
-        self._alone = False
         self.on_change: list[Callable[[], None]] = []
         config.on_change_of(
             (
@@ -67,20 +59,15 @@ class Timing:
         if spike_ms:
             wanted_ns.append(spike_ms * 1_000_000)
         self.slow_ns = min([_NEVER_NS, *wanted_ns])
-        self.by_run = self.slow_ns >= RUNS_FROM_NS and not self._alone
+        self.by_run = self.slow_ns >= RUNS_FROM_NS
         self.tracking = config[directives.LATENCY_TRACKING]
         for changed in self.on_change:
             changed()
 
-    def time_alone(self, wanted: bool) -> None:
-        """Sets whether every call must be timed individually, however short it is."""
-        self._alone = wanted
-        self._follow()
-
-    def tell(self, session: Session, command: Command, argv: list[bytes], elapsed_ns: int) -> None:
+    def report(self, client: Client, command: Command, argv: list[bytes], elapsed_ns: int) -> None:
         """Reports a call that took at least `slow_ns`."""
         for hear in self.on_slow:
-            hear(session, command, argv, elapsed_ns)
+            hear(client, command, argv, elapsed_ns)
 
 
 # INFO

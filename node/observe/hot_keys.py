@@ -15,9 +15,9 @@ from typing import NamedTuple
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.timers import Timer, Timers
-from node.observe.key_costs import KeyCosts
 from node.observe.closer_look import CloserLook
 from node.observe.info import Fields
+from node.observe.key_costs import KeyCosts
 
 
 class Wanted(NamedTuple):
@@ -34,7 +34,7 @@ class Wanted(NamedTuple):
 
 
 class Tracked:
-    """The results of one tracking session. Times are in milliseconds; CPU times count from its start."""
+    """The results of one tracking client. Times are in milliseconds; CPU times count from its start."""
 
     def __init__(self, wanted: Wanted, now_ms: int, unix_ms: int) -> None:
         slots = wanted.slots
@@ -51,7 +51,7 @@ class Tracked:
         self._cpu_ms, self.until_ms = self.cpu_ms(), now_ms
 
     def cpu_ms(self) -> tuple[int, int]:
-        """The process's CPU time during the session, in user and in system mode."""
+        """The process's CPU time during the client, in user and in system mode."""
         if self.until_ms is not None:
             return self._cpu_ms
         before, now = self._cpu_before_ms, _cpu_ms()
@@ -64,7 +64,7 @@ def _cpu_ms() -> tuple[int, int]:
 
 
 class HotKeys:
-    """One per node. `last` is the current or most recent tracking session; None if there is none."""
+    """One per node. `last` is the current or most recent tracking client; None if there is none."""
 
     def __init__(self, clock: Clock, timers: Timers, look: CloserLook) -> None:
         self._clock = clock

@@ -3,9 +3,9 @@
 A service contributes to a section with `add`; contributions to one section appear one after another. Sections
 appear in Redis's order, followed by any others.
 
-Clients and scrapers poll INFO constantly, so compiled code builds the text (`node.observe.info_text`). A field
-that is always present is declared once, with its name and the source of its value. That takes one line in the
-service that owns it:
+Clients and scrapers poll INFO constantly, so compiled code builds the text (`node.observe.info_text`). A
+field that is always present is declared once, with its name and the source of its value. That takes one line
+in the service that owns it:
 
     "total_forks": Of(self, "total"),  # an attribute
     "pubsub_channels": Size(self._channels),  # a length
@@ -104,7 +104,7 @@ class Info:
         return compiled.text(self.choices.get(asked) or self.choose(asked))
 
     def choose(self, asked: tuple[bytes, ...]) -> list[_Section]:
-        """The sections that these arguments select, for `text` and for the data plane."""
+        """The sections that these arguments select."""
         chosen = self._chosen({name.lower() for name in asked} or {b"default"})
         if len(self.choices) >= _CHOICES_MAX:
             self.choices.clear()

@@ -15,9 +15,10 @@ from libc.math cimport llrint
 from libc.stdint cimport int64_t
 from libc.stdio cimport snprintf
 
-from node.compiled.attributes cimport is_placed, place_of, read
 from node.engine.buffer cimport Buffer, append, clear, reserve
 from node.engine.numbers cimport write_integer
+
+import sys
 
 
 cdef extern from "Python.h":
@@ -51,21 +52,17 @@ cdef class Of(Source):
 
     cdef object _owner
     cdef list _names  # the attribute path from the owner to the value
-    cdef Py_ssize_t _position  # offset of the first attribute; 0: it needs a Python lookup
     cdef object _per
 
     def __init__(self, owner, str name not None, int per=1):
-        self._owner, self._names = owner, name.split(".")
-        first = self._names[0]
-        self._position = place_of(type(owner), first) if is_placed(type(owner), first) else 0
+        self._owner, self._names = owner, [sys.intern(each) for each in name.split(".")]
         self._per = per if per != 1 else None
         self.value()
 
     cdef object value(self):
-        cdef PyObject* placed = read(self._owner, self._position) if self._position else NULL
-        cdef object value = <object> placed if placed != NULL else PyObject_GetAttr(self._owner, self._names[0])
+        cdef object value = self._owner
         cdef Py_ssize_t at
-        for at in range(1, PyList_GET_SIZE(self._names)):
+        for at in range(PyList_GET_SIZE(self._names)):
             value = PyObject_GetAttr(value, self._names[at])
         if self._per is None:
             return value

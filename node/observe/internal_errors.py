@@ -12,9 +12,9 @@ import os
 import traceback
 from collections.abc import Callable
 
+from node.client.client import Client
 from node.observe.log import Log
 from node.observe.stats import Stats
-from node.client.session import Session
 
 REPORTS_VARIABLE = "SHOAL_ERROR_REPORTS"
 
@@ -38,17 +38,17 @@ class InternalErrors:
         self._stats = stats
         self._die = die
 
-    def report(self, error: BaseException, session: Session | None = None) -> None:
+    def report(self, error: BaseException, client: Client | None = None) -> None:
         """Logs and counts an error that the node survives."""
         if isinstance(error, MemoryError):
             raise error
         self._stats.internal_errors += 1
-        client = "a client"
-        if session is not None:
-            command = b"NULL" if session.last_command is None else session.last_command.title
-            described = b"client id=%d addr=%b cmd=%b" % (session.id, session.address, command)
-            client = described.decode("utf-8", "backslashreplace")
-        log_internal_error(self._log, error, f"while serving {client}; the node keeps running")
+        whom = "a client"
+        if client is not None:
+            command = b"NULL" if client.last_command is None else client.last_command.title
+            described = b"client id=%d addr=%b cmd=%b" % (client.id, client.address, command)
+            whom = described.decode("utf-8", "backslashreplace")
+        log_internal_error(self._log, error, f"while serving {whom}; the node keeps running")
 
     def stop(self, error: BaseException, circumstances: str) -> None:
         """Logs an error after which memory, the AOF and replicas may disagree, and exits without saving."""

@@ -15,11 +15,11 @@ from collections import deque
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from node.client.client import Client
 from node.config.config import Config
 from node.config.table import LATENCY_MONITOR_THRESHOLD, SLOWLOG_LOG_SLOWER_THAN
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import Flag
-from node.client.session import Session
 
 SPIKES_MAX = 160
 _SLOWLOG_SEES_US = 100_000
@@ -62,7 +62,7 @@ class Latency:
         if threshold_ms and took_ms >= threshold_ms:
             self.events.setdefault(event, Event()).add(int(time.time()), int(took_ms))
 
-    def hear(self, _session: Session, command: Command, _argv: list[bytes], elapsed_ns: int) -> None:
+    def hear(self, _client: Client, command: Command, _argv: list[bytes], elapsed_ns: int) -> None:
         """Called for a call that may have been slow: see node.observe.commandstats."""
         self.add(b"fast-command" if command.flags & Flag.FAST else b"command", elapsed_ns // 1_000_000)
 

@@ -26,8 +26,8 @@ from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import NamedTuple
 
-from node.observe.python_heap import count_python_heap
 from node.engine import memory
+from node.observe.python_heap import count_python_heap
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _UNTOUCHED_BYTES = 8 << 20  # allowance for buffers that are allocated but not resident yet

@@ -1,7 +1,7 @@
 """The metrics endpoint: GET /metrics over HTTP/1.1, one request per connection.
 
-It runs beside the reactor, as an ordinary trio task. There is no authentication, so metrics-bind defaults to
-localhost. A client gets `TIMEOUT_S` seconds, a request of `REQUEST_BYTES`, and one of `CLIENTS_MAX`
+It runs beside the event loop, as an ordinary trio task. There is no authentication, so metrics-bind defaults
+to localhost. A client gets `TIMEOUT_S` seconds, a request of `REQUEST_BYTES`, and one of `CLIENTS_MAX`
 connections; anything beyond that is refused.
 """
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from node.config.table import BY_NAME
-from node.registry.registry import Command
+from node.registry.command import Command
 
 HIDDEN = b"(redacted)"
 

@@ -13,20 +13,20 @@ from functools import cache, lru_cache
 from typing import NamedTuple
 
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
-from node.observe import cpu_times
-from node.observe.totals import Totals
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.database import Database
 from node.keyspace.disposal import Disposal
+from node.observe import cpu_times
 from node.observe.clients_survey import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
 from node.observe.info import Fields, Info, Of, Size, Sources
 from node.observe.memory import MemoryWatch, Usage, human, total_bytes
 from node.observe.stats import Stats
+from node.observe.totals import Totals
 from node.registry.registry import Table
-from node.client.session import Session
 
 _DAY_S = 86400
 _SYSTEM = os.uname()
@@ -53,7 +53,7 @@ _PLATFORM = {
 
 
 class Observed(NamedTuple):
-    """The sources of the sections. `blocked` are the blocked sessions, by id; `backlog_bytes` returns the
+    """The sources of the sections. `blocked` are the blocked clients, by id; `backlog_bytes` returns the
     size of the replication backlog.
     """
 
@@ -65,7 +65,7 @@ class Observed(NamedTuple):
     disposal: Disposal
     table: Table
     clients: ClientsSurvey
-    blocked: Mapping[int, Session]
+    blocked: Mapping[int, Client]
     backlog_bytes: Callable[[], int]
 
 
@@ -162,7 +162,7 @@ def _clients(observed: Observed) -> Sources:
     }
 
 
-def _with_deadline(blocked: Mapping[int, Session]) -> int:
+def _with_deadline(blocked: Mapping[int, Client]) -> int:
     return sum(s.blocked is not None and s.blocked.deadline_ms is not None for s in blocked.values())
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import Counter, deque
+from collections import deque
 from itertools import repeat
 
 from node.base.counters import Counters
@@ -42,14 +42,10 @@ class Rate:
 
 
 class Stats(Counters):
-    """Totals since the start or the last CONFIG RESETSTAT; Counters has those of the data plane."""
+    """Totals since the start or the last CONFIG RESETSTAT; Counters has those of the request path."""
 
     __slots__ = (
         "command_rate",
-        "connections_received",
-        "connections_rejected",
-        "error_replies",
-        "errors",
         "evicted_clients",
         "evicted_keys",
         "expire_cycles_cut",
@@ -63,7 +59,6 @@ class Stats(Counters):
         "query_buffer_disconnections",
         "replication_input_bytes",
         "replication_input_rate",
-        "replication_output_bytes",
         "replication_output_rate",
         "sampled_s",
         "slot_export_bytes",
@@ -90,8 +85,6 @@ class Stats(Counters):
     def reset(self) -> None:
         """CONFIG RESETSTAT."""
         self.reset_counters()
-        self.connections_received = 0
-        self.connections_rejected = 0
         self.replication_input_bytes = 0
         self.replication_output_bytes = 0
         self.slot_import_bytes = 0
@@ -109,15 +102,6 @@ class Stats(Counters):
         self.output_buffer_disconnections = 0
         self.unexpected_error_replies = 0
         self.internal_errors = 0
-        self.errors: Counter[bytes] = Counter()
-        self.error_replies = 0
-
-    def count_error(self, text: bytes) -> None:
-        """`text` is an error reply without its dash; its first word is the code."""
-        self.error_replies += 1
-        code = text.split(b" ", 1)[0]
-        if len(self.errors) < 128 or code in self.errors:
-            self.errors[code] += 1
 
     def sample(self) -> None:
         """Called by the cron every 100 ms while the node is active, and before rates are reported."""

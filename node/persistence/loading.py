@@ -1,9 +1,9 @@
 """Tracks the progress of loading a data set from disk, and makes clients wait for it.
 
 The code that starts a loader (for a snapshot or an append-only file) calls `begin` with the total size, and
-later `end`. The loader calls `progress` with the bytes read so far. In between, Guard.LOADING is set:
+later `end`. The loader calls `progress` with the bytes read so far. In between, StateFlag.LOADING is set:
 commands without the LOADING flag are refused, and INFO reports the progress. Loaders work in time slices:
-they call `await pace.breathe()` regularly, which yields to the reactor when a slice is used up.
+they call `await pace.breathe()` regularly, which yields to the event loop when a slice is used up.
 
 Source: https://redis.io/commands/info/, "Persistence".
 """
@@ -15,14 +15,14 @@ from collections.abc import Callable
 
 import trio
 
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.observe.info import Fields, Of, Sources
 
 SLICE_S = 0.01
 
 
 class Pace:
-    """Slices of time for a long piece of work in the reactor's thread."""
+    """Slices of time for a long piece of work in the event loop's thread."""
 
     __slots__ = ("_end_s", "_slice_s")
 
@@ -40,8 +40,8 @@ class Pace:
 class Loading:
     """One per node. The `on_progress` callbacks run on each `progress`, for work that cannot wait so long."""
 
-    def __init__(self, guards: Guards) -> None:
-        self._guards = guards
+    def __init__(self, server_state: ServerState) -> None:
+        self._server_state = server_state
         self._total_bytes = 0
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
@@ -52,17 +52,17 @@ class Loading:
 
     @property
     def active(self) -> bool:
-        return Guard.LOADING in self._guards
+        return StateFlag.LOADING in self._server_state
 
     def expect(self) -> None:
         """At startup: makes clients wait, so that none sees the data set before it is loaded."""
         self._starting = True
-        self._guards.set(Guard.LOADING, True)
+        self._server_state.set(StateFlag.LOADING, True)
 
     def ready(self) -> None:
         """Startup is complete: clients are served from now on."""
         self._starting = False
-        self._guards.set(Guard.LOADING, False)
+        self._server_state.set(StateFlag.LOADING, False)
 
     def begin(self, total_bytes: int, *, beside: bool = False) -> None:
         """Starts a load. Clients are told to wait, unless the data is loaded `beside` the data being served.
@@ -74,7 +74,7 @@ class Loading:
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
         self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
-        self._guards.set(Guard.LOADING_BESIDE if beside else Guard.LOADING, True)
+        self._server_state.set(StateFlag.ASYNC_LOADING if beside else StateFlag.LOADING, True)
 
     def progress(self, loaded_bytes: int, used_memory_bytes: int = 0) -> None:
         """Records the bytes read from all files so far, and the memory use that the files state, if any."""
@@ -86,8 +86,8 @@ class Loading:
     def end(self) -> None:
         """Ends the load. Clients are served again, unless the node is still starting."""
         self.beside = False
-        self._guards.set(Guard.LOADING_BESIDE, False)
-        self._guards.set(Guard.LOADING, self._starting)
+        self._server_state.set(StateFlag.ASYNC_LOADING, False)
+        self._server_state.set(StateFlag.LOADING, self._starting)
 
     @property
     def elapsed_s(self) -> float:

@@ -17,7 +17,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from node.base.plurals import plural
-from node.rdb.key_loader import adopt_keys
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database
 from node.observe.access import Accesses
@@ -27,6 +26,7 @@ from node.persistence.loading import Loading, Pace
 from node.persistence.snapshot import StreamPosition
 from node.rdb.errors import RdbError
 from node.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
+from node.rdb.key_loader import adopt_keys
 
 PIECE_BYTES = 256 * 1024
 _REPLID_BYTES = 40

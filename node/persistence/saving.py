@@ -6,7 +6,7 @@ only once it is complete and on disk. So a failed or killed save and a full disk
 and a child that outlives its parent replaces nothing.
 
 A background save that failed is tried again after `RETRY_DELAY_S`. Until one succeeds, clients' writes are
-refused if save points are set and stop-writes-on-bgsave-error says so (Guard.DISK).
+refused if save points are set and stop-writes-on-bgsave-error says so (StateFlag.SAVE_FAILED).
 
 A replica cannot refuse its primary's writes. In that condition it follows redis-server's rule and exits on
 the first change from its primary, because it cannot persist it. With replica-ignore-disk-write-errors it
@@ -27,7 +27,7 @@ from contextlib import suppress
 import trio
 
 from node.base.clock import Clock
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
@@ -75,7 +75,7 @@ class Saving:
         config: Config,
         log: Log,
         clock: Clock,
-        guards: Guards,
+        server_state: ServerState,
         changes: Changes,
         forks: Forks,
         snapshots: Snapshots,
@@ -87,7 +87,7 @@ class Saving:
         self._config = config
         self._log = log
         self._clock = clock
-        self._guards = guards
+        self._server_state = server_state
         self._changes = changes
         self._forks = forks
         self._snapshots = snapshots
@@ -212,7 +212,7 @@ class Saving:
     def flushed(self) -> None:
         """After FLUSHALL: kills a saving child and saves again, so the file cannot bring the data back."""
         self.kill_child()
-        running = self._nursery is not None and Guard.LOADING not in self._guards
+        running = self._nursery is not None and StateFlag.LOADING not in self._server_state
         if running and self._config[directives.SAVE]:
             with suppress(SaveError):  # already logged
                 self._save()
@@ -316,15 +316,15 @@ class Saving:
     def _update_guard(self) -> None:
         config = self._config
         stops = config[directives.STOP_WRITES_ON_BGSAVE_ERROR] and bool(config[directives.SAVE])
-        self._guards.set(Guard.DISK, stops and not self.last_ok)
+        self._server_state.set(StateFlag.SAVE_FAILED, stops and not self.last_ok)
 
     # Time
 
     def tick(self) -> None:
         """Called by the cron: starts a save if one is due."""
-        if Guard.DISK in self._guards:
+        if StateFlag.SAVE_FAILED in self._server_state:
             self._mind_the_primary()
-        if self._forks.kind or Guard.LOADING in self._guards or self._nursery is None:
+        if self._forks.kind or StateFlag.LOADING in self._server_state or self._nursery is None:
             return
         since_try_s = time.monotonic() - self._tried_s
         if not self.last_ok and since_try_s < RETRY_DELAY_S:

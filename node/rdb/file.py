@@ -16,11 +16,11 @@ from typing import NamedTuple, TypeAlias
 from gossip.slots import SLOT_COUNT
 from node.base.integers import parse_integer
 from node.base.version import REDIS_VERSION
-from node.rdb.key_writer import TableWriter
 from node.engine.keyspace.slots import Slots
 from node.rdb import foreign
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
+from node.rdb.key_writer import TableWriter
 from node.rdb.primitives import INT8, LZF, FieldExpiry, Reader, Writer
 from node.rdb.value import (
     REDIS,

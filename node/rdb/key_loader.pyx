@@ -14,7 +14,7 @@ from libc.string cimport memset
 from node.engine.keyspace.field_expiry cimport Deadlines
 from node.engine.keyspace.key_expiry cimport KeyDeadlines
 from node.engine.files.listpacks cimport Text
-from node.compiled.rdb cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
+from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport Slots, table_at
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.use_clock cimport UseClock

@@ -8,7 +8,7 @@ none of its shared memory.
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint64_t
 
-from node.compiled.rdb cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
+from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.keyspace.partition cimport Table
 from node.engine.buffer cimport Buffer, append, clear, reserve

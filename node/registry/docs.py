@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 
-from node.registry.keyspec import KeyFlag, KeySpec
-from node.registry.registry import Command, Table, describe_begin, describe_find
+from node.registry.command import Command
+from node.registry.keyspec import KeyFlag, KeySpec, legacy_range
+from node.registry.registry import Table, all_flags, describe_begin, describe_find
 from node.registry.spec import flag_names
 from node.registry.syntax import Argument
 from node.registry.syntaxes import arguments_of
@@ -31,14 +32,14 @@ def command_info(command: Command, encoder: Encoder) -> bytes:
 
 
 def _info_pieces(command: Command, encoder: Encoder) -> Iterator[bytes]:
-    first, last, step = command.legacy_range()
+    first, last, step = legacy_range(command.spec.keys)
     spec = command.spec
     yield b"".join(
         [
             b"*10\r\n",
             bulk(command.title),
             integer(command.arity),
-            encoder.set([simple(name) for name in flag_names(command.all_flags())]),
+            encoder.set([simple(name) for name in flag_names(all_flags(command))]),
             integer(first),
             integer(last),
             integer(step),

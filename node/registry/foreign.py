@@ -7,7 +7,7 @@ node has fewer databases. Or the data here differs from the data that it first r
 
 from __future__ import annotations
 
-from node.registry.registry import Command
+from node.registry.command import Command
 
 _BEGINNINGS = (
     b"err syntax error",

@@ -114,57 +114,6 @@ def unknown_keys(flags: KeyFlag, notes: str = "") -> KeySpec:
     return KeySpec(flags, Unknown(), Unknown(), notes)
 
 
-def find_keys(specs: tuple[KeySpec, ...], argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
-    """The positions and flags of a request's keys, according to its specifications.
-
-    Raises ValueError if a count is not a number or exceeds the number of arguments.
-    """
-    found: list[tuple[int, KeyFlag]] = []
-    for spec in specs:
-        begin = _begin(spec.begin, argv)
-        if begin is None:
-            continue
-        positions = _positions(spec.find, begin, argv)
-        found += [(position, spec.flags) for position in positions]
-    return found
-
-
-def _begin(begin: Index | Keyword | Unknown, argv: list[bytes]) -> int | None:
-    if isinstance(begin, Index):
-        return begin.index if begin.index < len(argv) else None
-    if isinstance(begin, Unknown):
-        return None
-    if begin.start_from >= 0:
-        candidates = range(begin.start_from, len(argv) - 1)
-    else:
-        candidates = range(len(argv) + begin.start_from, 0, -1)
-    for position in candidates:
-        if argv[position].upper() == begin.keyword:
-            return position + 1
-    return None
-
-
-def _positions(find: Range | KeyNum | Unknown, begin: int, argv: list[bytes]) -> range:
-    if isinstance(find, Range):
-        if find.last >= 0:
-            last = begin + find.last
-        elif find.limit <= 1:
-            last = len(argv) + find.last
-        else:
-            last = begin + (len(argv) - begin) // find.limit + find.last
-        if last >= len(argv):
-            raise ValueError("a key is missing")
-        return range(begin, last + 1, find.step)
-    if isinstance(find, KeyNum):
-        first = begin + find.first
-        count = int(argv[begin + find.count_index])
-        last = first + (count - 1) * find.step
-        if count < 0 or last >= len(argv):
-            raise ValueError("more keys are announced than there are")
-        return range(first, last + 1, find.step)
-    return range(0)
-
-
 def legacy_range(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:
     """(first, last, step) for COMMAND INFO's legacy fields; zeros if they can describe no keys."""
     first, last, step = 0, 0, 0

@@ -1,9 +1,6 @@
 """The command table: turns declarations into the commands that the dispatcher runs.
 
-`freeze` binds services to handlers and attaches subcommands to their containers. Which checks a request needs
-is decided here, once. The `Table.fast_*` dicts hold the commands that need only an arity check and the route
-of one key (or have no key), under their upper- and lower-case names. All other commands, and all other
-spellings, take the dispatcher's full path.
+`freeze` binds services to handlers and attaches subcommands to their containers.
 """
 
 from __future__ import annotations
@@ -12,102 +9,20 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from node.registry.call_counts import CallCounts, those_called
-from node.registry.keyspec import Index, KeyFlag, KeyNum, KeySpec, Keyword, Range, find_keys, legacy_range
+from node.registry.call_counts import those_called
+from node.registry.command import Command, CommandIndex, ServerHandler
+from node.registry.keyspec import Index, KeyFlag, KeyNum, KeySpec, Keyword, Range
 from node.registry.spec import CommandSpec, Flag
 
 Runner = Callable[..., Any]
 
 
-class Command:
-    """A runnable command. `run(call, argv)` returns the encoded reply, or a Block.
-
-    `counts` holds its call statistics (see `node.observe.commandstats`). All requests of up to `short_words`
-    arguments take about the same short time. `reads_keys` marks a command that only reads keys; it is not set
-    for a script, whose own commands do the reading.
+def all_flags(command: Command) -> int:
+    """With MOVABLEKEYS if (first, last, step) cannot describe all keys, due to keywords, counts or a
+    function.
     """
-
-    __slots__ = (
-        "arity",
-        "counts",
-        "flags",
-        "has_first_key",
-        "has_keys",
-        "has_one_key",
-        "is_propagated",
-        "is_write",
-        "name",
-        "noting",
-        "only_key",
-        "reads_keys",
-        "run",
-        "runs_script",
-        "short_words",
-        "spec",
-        "subcommands",
-        "title",
-    )
-
-    def __init__(self, spec: CommandSpec, run: Runner | None) -> None:
-        self.spec = spec
-        self.name = spec.name
-        self.arity = spec.arity
-        self.flags = spec.flags
-        (
-            self.title,
-            self.is_write,
-            self.is_propagated,
-            self.has_keys,
-            self.has_first_key,
-            self.has_one_key,
-            self.only_key,
-            self.runs_script,
-            self.reads_keys,
-            self.short_words,
-        ) = spec.traits
-        self.run: Runner = run if run is not None else _container_only
-        self.noting: Runner | None = None  # the wrapper that runs instead while key usage is recorded
-        self.subcommands: dict[bytes, Command] | None = {} if spec.handler is None else None
-        self.counts = CallCounts()
-
-    def arity_fits(self, count: int) -> bool:
-        return count == self.arity if self.arity > 0 else count >= -self.arity
-
-    def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
-        """The key positions in a request; do not modify the list. Raises ValueError if undeterminable."""
-        if self.only_key is not None and len(argv) > 1:
-            return self.only_key
-        if self.spec.find_keys is not None:
-            return self.spec.find_keys(argv)
-        return find_keys(self.spec.keys, argv)
-
-    @property
-    def is_wrapped(self) -> bool:
-        """Whether `run` is something other than the declared handler or `noting`."""
-        run = getattr(self.run, "func", self.run)
-        return run is not self.spec.handler and run is not self.noting
-
-    @property
-    def movable_keys(self) -> bool:
-        """Whether (first, last, step) cannot describe all keys, due to keywords, counts or a function."""
-        return self.spec.find_keys is not None or any(_is_movable(spec) for spec in self.spec.keys)
-
-    def legacy_range(self) -> tuple[int, int, int]:
-        return legacy_range(self.spec.keys)
-
-    def all_flags(self) -> int:
-        return self.flags | (Flag.MOVABLEKEYS if self.movable_keys else 0)
-
-
-def _is_ungated(command: Command, by_slot: bool) -> bool:
-    """Whether the command can skip the gates while no guard is set, apart from a script's slot check."""
-    if command.runs_script or command.spec.name == b"PUBLISH":
-        return True
-    return bool(command.spec.takes) and not by_slot  # clients that block on keys do little else
-
-
-def _container_only(*_: object) -> bytes:
-    raise AssertionError("a container was run without its subcommand")
+    is_movable = command.spec.find_keys is not None or any(map(_is_movable, command.spec.keys))
+    return command.flags | (Flag.MOVABLEKEYS if is_movable else 0)
 
 
 def _is_movable(spec: KeySpec) -> bool:
@@ -117,22 +32,17 @@ def _is_movable(spec: KeySpec) -> bool:
 
 
 class Table:
-    """All commands by upper-case name. `declared` has them under their names before rename-command. The
-    node's own files and its primary use those names; `obeys` returns True while their commands run.
+    """All commands by upper-case name. `declared` has them under their names before rename-command, which the
+    node's own files and its primary use. The dispatcher looks them up in `index` and `declared_index`.
 
-    The lookup tables are updated in place when modules are loaded or unloaded. In a cluster (`by_slot`) only
-    single-key requests take the fast path, because several keys must be checked to share a slot.
+    `of_one_key` has the commands whose only key is their first argument, in upper and lower case. It is
+    updated in place when modules are loaded or unloaded.
     """
 
-    def __init__(self, commands: dict[bytes, Command], by_slot: bool) -> None:
+    def __init__(self, commands: dict[bytes, Command]) -> None:
         self.commands = commands
         self.declared: dict[bytes, Command] = {}
-        self.fast_reads: dict[bytes, Command] = {}
-        self.fast_all: dict[bytes, Command] = {}
-        self.fast_ungated: dict[bytes, Command] = {}
-        self._lookup: dict[bytes, Command] = {}
-        self.by_slot = by_slot
-        self.obeys: Callable[[], bool] | None = None  # consulted only if commands have been renamed
+        self.of_one_key: dict[bytes, Command] = {}
         self.on_change: list[Callable[[], None]] = []
         # Cached replies of COMMAND and COMMAND DOCS, by kind and protocol version.
         self.descriptions: dict[tuple[object, int], bytes] = {}
@@ -143,20 +53,14 @@ class Table:
         self.descriptions = {}  # a reply still in progress is stored in the old dict
         self._all = list(self.walk())
         self._counts = [command.counts for command in self._all]
-        commands = self.commands
-        fast = {
-            name: command
-            for name, command in commands.items()
-            if (command.has_one_key if self.by_slot else command.has_first_key)
-        }
-        _refill(self.fast_reads, {n: c for n, c in fast.items() if not c.is_propagated})
-        _refill(self.fast_all, fast)
-        _refill(self.fast_ungated, {name: c for name, c in commands.items() if _is_ungated(c, self.by_slot)})
-        _refill(self._lookup, commands)
-        self.changed()
-
-    def changed(self) -> None:
-        """Notifies `on_change`; also call it when the way that commands run has changed."""
+        declared = self.commands | self.declared
+        self.index, self.declared_index = CommandIndex(self.commands), CommandIndex(declared)
+        self.of_one_key.clear()
+        for name, command in declared.items():
+            if command.subcommands is not None:
+                command.subcommand_index = CommandIndex(command.subcommands)
+            if command.has_one_key:
+                self.of_one_key[name] = self.of_one_key[name.lower()] = command
         for follow in self.on_change:
             follow()
 
@@ -173,9 +77,14 @@ class Table:
 
     def lookup(self, name: bytes) -> Command | None:
         """Looks up a top-level command (not a subcommand) by name, ignoring case."""
-        if self.obeys is not None and self.obeys():
-            return self.lookup_declared(name)
-        return self._lookup.get(name) or self.commands.get(name.upper())
+        return self.commands.get(name.upper())
+
+    def resolve(self, argv: list[bytes], *, declared: bool = False) -> Command | None:
+        """The command or subcommand of a request; `declared` as for `lookup_declared`."""
+        command = self.lookup_declared(argv[0]) if declared else self.lookup(argv[0])
+        if command is not None and command.subcommands is not None and len(argv) > 1:
+            return command.subcommands.get(argv[1].upper())
+        return command
 
     def lookup_declared(self, name: bytes) -> Command | None:
         """Like `lookup`, for callers exempt from rename-command: tries the declared name, then new names."""
@@ -201,25 +110,17 @@ class Table:
             yield from (command.subcommands or {}).values()
 
 
-def _refill(table: dict[bytes, Command], commands: Mapping[bytes, Command]) -> None:
-    """Refills `table` under the names that clients use (after rename-command), in upper and lower case."""
-    table.clear()
-    for name, command in commands.items():
-        table[name] = command
-        table[name.lower()] = command
-
-
-def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object], by_slot: bool) -> Table:
+def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object]) -> Table:
     """Builds the table. Raises LookupError if a command needs a service that is not in `services`.
 
     The table itself is among the services.
     """
     commands: dict[bytes, Command] = {}
-    table = Table(commands, by_slot)
+    table = Table(commands)
     services = {**services, Table: table}
     subcommands: list[Command] = []
     for spec in declared:
-        command = Command(spec, _bound(spec, services))
+        command = bound_command(spec, services)
         if b"|" in spec.name:
             subcommands.append(command)
             continue
@@ -239,15 +140,19 @@ def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object], by_
     return table
 
 
-def _bound(spec: CommandSpec, services: Mapping[type, object]) -> Runner | None:
-    """The handler with its services as first arguments; None for a mere container."""
-    if spec.handler is None or not spec.needs:
-        return spec.handler
+def bound_command(spec: CommandSpec, services: Mapping[type, object]) -> Command:
+    """A Python handler gets its services as first arguments; a server handler finds them in the command."""
     try:
-        return partial(spec.handler, *[services[need] for need in spec.needs])
+        needed = [services[need] for need in spec.needs]
     except KeyError as missing:
         need = missing.args[0].__name__
         raise LookupError(f"{spec.name.decode()} needs {need}, which was not handed in") from None
+    handler: Any = spec.handler
+    if isinstance(handler, ServerHandler):
+        command = Command(spec, None)
+        command.service = needed[0] if len(needed) == 1 else tuple(needed)
+        return command
+    return Command(spec, partial(handler, *needed) if needed else handler)
 
 
 def describe_begin(begin: object) -> tuple[bytes, list[tuple[bytes, int | bytes]]]:

@@ -1,10 +1,10 @@
 """A command is declared once, by `@command` above its handler; everything else is derived from that line.
 
-    @command(b"GETEX", arity=-2, group="string", flags=WRITE | FAST, keys=[key(1, RW)], since="6.2.0")
-    def getex(call: Call, argv: list[bytes]) -> bytes:
-        \"\"\"Returns the string value of a key after setting its expiration time.\"\"\"
+    @command(b"CLIENT|ID", arity=2, group="connection", flags=NOSCRIPT | LOADING | STALE, since="5.0.0")
+    def client_id(client: Client, argv: list[bytes]) -> bytes:
+        \"\"\"Returns the unique ID of this connection.\"\"\"
 
-A handler gets the call and the whole request (`argv[0]` is the name) and returns an encoded reply. A handler
+A handler gets the client and the whole request (`argv[0]` is the name) and returns an encoded reply. One
 that needs services says so (`needs=Cluster`, or a tuple of several) and gets them as its first arguments;
 they are bound when the registry is frozen. A container (`CLIENT`) has subcommands, declared as `CLIENT|LIST`.
 
@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, NamedTuple, TypeVar
 
-from node.registry.keyspec import Index, KeyFlag, KeysFunction, KeySpec, Range
+from node.registry.keyspec import Index, KeyFlag, KeyNum, KeysFunction, KeySpec, Range
 
 
 class Flag:
@@ -77,8 +77,31 @@ Handler = Callable[..., Any]
 HandlerT = TypeVar("HandlerT", bound=Handler)
 
 
-_NEEDS_FULL_PATH = BLOCKING | ADMIN | NO_AUTH | PUBSUB | ASKING | NO_MULTI | NOSCRIPT
-_WORDS_OF_MANY = 8
+_AT_ONCE = frozenset((b"EXEC", b"DISCARD", b"MULTI", b"WATCH", b"QUIT", b"RESET"))
+"""Not queued inside a transaction."""
+_FOR_SUBSCRIBERS = frozenset(
+    (
+        b"SUBSCRIBE", b"UNSUBSCRIBE", b"PSUBSCRIBE", b"PUNSUBSCRIBE", b"SSUBSCRIBE", b"SUNSUBSCRIBE",
+        b"PING", b"QUIT", b"RESET",
+    )
+)  # fmt: skip
+_NO_USE = frozenset(
+    (
+        b"RESTORE",  # sets its key's usage itself
+        b"EXISTS", b"TYPE", b"TTL", b"PTTL", b"EXPIRETIME", b"PEXPIRETIME",
+        b"OBJECT|ENCODING", b"OBJECT|FREQ", b"OBJECT|IDLETIME", b"OBJECT|REFCOUNT", b"MEMORY|USAGE",
+    )
+)  # fmt: skip
+_QUIET = frozenset(
+    (
+        b"AUTH", b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"CONFIG|GET",
+        b"MEMORY|STATS", b"SLOWLOG|GET", b"SLOWLOG|LEN", b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|GETNAME",
+        b"CLIENT|ID", b"CLIENT|INFO", b"CLIENT|LIST", b"CLIENT|REPLY", b"CLIENT|SETINFO", b"CLIENT|SETNAME",
+        b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES", b"CLUSTER|SHARDS",
+        b"CLUSTER|SLOTS",
+    )
+)  # fmt: skip
+_ARGS_OF_MANY = 8
 _COUNTS = frozenset((b"LPOP", b"RPOP", b"SPOP", b"SRANDMEMBER", b"ZPOPMIN", b"ZPOPMAX"))
 """Fast only without their last argument, the count."""
 _SHORT = frozenset((b"SET", b"LINDEX", b"LSET", b"LMOVE", b"RPOPLPUSH"))
@@ -86,18 +109,19 @@ _SHORT = frozenset((b"SET", b"LINDEX", b"LSET", b"LMOVE", b"RPOPLPUSH"))
 
 
 class Traits(NamedTuple):
-    """Properties derived from a declaration, for `node.registry.registry.Command`."""
+    """Properties derived from a declaration, for `node.registry.command.Command`."""
 
     title: bytes
-    is_write: bool
-    is_propagated: bool
     has_keys: bool
-    has_first_key: bool
-    has_one_key: bool
-    only_key: list[tuple[int, KeyFlag]] | None
+    has_one_key: bool  # the only key is the first argument
+    first_key: int  # the argument that is probably a key
     runs_script: bool
-    reads_keys: bool
-    short_words: int
+    reads_keys: bool  # and nothing else; a script's own commands do its reading
+    notes_use: bool  # it counts as a use of its keys, for LRU and LFU
+    is_queued: bool  # inside a transaction
+    serves_subscribers: bool  # in RESP2
+    is_quiet: bool  # its handler, in Python, leaves nothing for the end of the turn or of the connection
+    short_args: int  # all requests of up to this many arguments take about the same short time
 
 
 @dataclass(eq=False)
@@ -151,41 +175,32 @@ class CommandSpec:
     @cached_property
     def traits(self) -> Traits:
         """Computed once per process, however many nodes the process creates."""
-        is_write = bool(self.flags & WRITE)
-        found = self._keys_from_first()
-        has_one_key = found is not None and found.last == 0 and len(self.keys) == 1
+        runs_script = "scripting" in self.categories and bool(self.flags & SKIP_MONITOR)
+        _, begin, find, _ = self.keys[0] if self.keys else (None, None, None, None)
+        first_key = (
+            begin.index + (find.first if isinstance(find, KeyNum) else 0) if isinstance(begin, Index) else 1
+        )
+        has_one_range = len(self.keys) == 1 and self.find_keys is None and self.names_keys
         return Traits(
             title=self.name.lower(),
-            is_write=is_write,
-            is_propagated=is_write or bool(self.flags & MAY_REPLICATE),
             has_keys=bool(self.keys) or self.find_keys is not None,
-            has_first_key=found is not None,
-            has_one_key=has_one_key,
-            only_key=[(1, self.keys[0].flags)] if has_one_key else None,
-            runs_script="scripting" in self.categories and bool(self.flags & SKIP_MONITOR),
+            has_one_key=has_one_range and first_key == 1 and find == Range(),
+            first_key=first_key,
+            runs_script=runs_script,
             reads_keys=self.names_keys and self.flags & (READONLY | SKIP_MONITOR | PUBSUB) == READONLY,
-            short_words=self._short_words(),
+            notes_use=self.names_keys and not runs_script and self.name not in _NO_USE,
+            is_queued=self.name not in _AT_ONCE,
+            serves_subscribers=self.name in _FOR_SUBSCRIBERS,
+            is_quiet=self.name in _QUIET,
+            short_args=self._short_args(),
         )
 
-    def _keys_from_first(self) -> Range | None:
-        """The range of a request's keys, if they start at its first argument and the dispatcher's fast path
-        can run it; None otherwise.
-        """
-        if self.handler is None or self.flags & _NEEDS_FULL_PATH or self.waits:
-            return None
-        if self.find_keys is not None or not self.keys or self.keys[0].flags & KeyFlag.NOT_KEY:
-            return None
-        begin, find = self.keys[0].begin, self.keys[0].find
-        if isinstance(begin, Index) and begin.index == 1 and isinstance(find, Range):
-            return find
-        return None
-
-    def _short_words(self) -> int:
+    def _short_args(self) -> int:
         if self.name in _COUNTS:
             return 2
         if not self.flags & FAST and self.name not in _SHORT:
             return 0
-        return self.arity if self.arity > 0 else _WORDS_OF_MANY
+        return self.arity if self.arity > 0 else _ARGS_OF_MANY
 
 
 DECLARED: list[CommandSpec] = []
@@ -240,9 +255,10 @@ def compiled(
     group: str,
     since: str,
     flags: int,
-    keys: Sequence[KeySpec],
     complexity: str,
-    categories: Sequence[str],
+    keys: Sequence[KeySpec] = (),
+    categories: Sequence[str] = (),
+    needs: type | tuple[type, ...] = (),
     tips: Sequence[str] = (),
     find_keys: KeysFunction | None = None,
     replaced_by: str = "",
@@ -250,11 +266,12 @@ def compiled(
     waits: bool = False,
     takes: bytes = b"",
 ) -> None:
-    """Declares a command of the engine, beside its handler there."""
+    """Declares a compiled command, beside its handler."""
     DECLARED.append(
         CommandSpec(
             name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
-            tuple(tips), handler, (), find_keys, (), replaced_by, deprecated_since, waits, takes=takes,
+            tuple(tips), handler, needs if isinstance(needs, tuple) else (needs,), find_keys, (),
+            replaced_by, deprecated_since, waits, takes=takes,
         )
     )  # fmt: skip
 

@@ -31,10 +31,13 @@ class Acks:
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
-        self._waiters: list[Waiter] = []
-        self.wanted = False  # ask the replicas for an acknowledgement at the end of this turn
-        self.wanted_synced = False  # ask them to fsync first, if they can
-        self.on_ack: list[Callable[[], None]] = []
+        self.on_ack = replicas.on_ack
+        self._waiters = replicas.waiters
+
+    def ask(self, *, synced: bool = False) -> None:
+        """Asks the replicas for their offsets at the end of this turn; with `synced`, to fsync first."""
+        self._replicas.wants_ack = True
+        self._replicas.wants_synced_ack |= synced
 
     def count(self, offset: int) -> int:
         """How many replicas have acknowledged `offset`."""
@@ -51,7 +54,7 @@ class Acks:
         """
         waiter = Waiter(offset, count, callback)
         self._waiters.append(waiter)
-        self.wanted = True
+        self.ask()
         return waiter
 
     def arrived(self) -> None:
@@ -70,7 +73,7 @@ class Acks:
                 ready.append((waiter, have))
             else:
                 still.append(waiter)
-        self._waiters = still
+        self._waiters[:] = still
         for waiter, have in ready:
             if waiter.callback is not None:
                 waiter.callback(have)

@@ -87,7 +87,6 @@ class Failover:
         self._target: tuple[str, int] | None = None
         self._timer: Timer | None = None
         self.state = FailoverState.NONE
-        primary.acks.on_ack.append(self._look)
 
     @property
     def active(self) -> bool:
@@ -115,6 +114,7 @@ class Failover:
         self._check_target(options.target)
         self._target = options.target
         self.state = FailoverState.WAITING
+        self._primary.acks.on_ack.append(self._look)
         if options.timeout_ms is not None:
             end_ms = self._clock.steady_after(options.timeout_ms)
             self._timer = self._timers.at(end_ms, lambda: self._time_out(options.force))
@@ -149,7 +149,7 @@ class Failover:
         if self.state is not FailoverState.WAITING:
             return
         self._primary.offset_held_until_ms = 0
-        self._primary.acks.wanted = True
+        self._primary.acks.ask()
         self._primary.flush()
         self._hold()
 
@@ -202,6 +202,8 @@ class Failover:
         self._end()
 
     def _end(self) -> None:
+        if self.active:
+            self._primary.acks.on_ack.remove(self._look)
         self.state = FailoverState.NONE
         self._target = None
         if self._timer is not None:

@@ -30,8 +30,10 @@ import trio
 
 from node.base.clock import Clock
 from node.base.timers import next_second
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
+from node.dispatch.dispatcher import Dispatcher
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
@@ -41,7 +43,7 @@ from node.observe.stats import Stats
 from node.persistence.loading import Loading
 from node.persistence.snapshot import PIECE_BYTES
 from node.rdb.errors import RdbError
-from node.replication.apply import Applier, Dispatch, Prepare
+from node.replication.apply import Applier, Prepare
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
 from node.replication.full_sync import FullSync, way_of
 from node.replication.handshake import Continue, FullResync, Introduction, Refused, ask, greet
@@ -60,7 +62,6 @@ from node.resp.stream import (
     TlsClient,
     connect,
 )
-from node.client.session import Session, Transport
 
 CONNECT_TIMEOUT_S = 5.0
 MAY_NOT_ACK_S = 0.1  # delay before `may_acknowledge` is checked again
@@ -91,7 +92,7 @@ class Handover(Protocol):
 class FollowerDeps:
     """What following a primary needs of the rest of the node."""
 
-    dispatch: Callable[[], Dispatch]
+    dispatch: Callable[[], Dispatcher]
     prepare: Prepare
     accesses: Accesses
     take_functions: Callable[[list[bytes]], None]  # replaces all libraries with a snapshot's
@@ -124,8 +125,8 @@ class Follower:
         changes: Changes,
         policy: Policy,
         disposal: Disposal,
-        new_session: Callable[[Transport, bytes], Session],
-        end_session: Callable[[Session], None],
+        new_client: Callable[[bytes], Client],
+        end_client: Callable[[Client], None],
         flush: Callable[[], None],
         settle: Callable[[], None],
         loading: Loading,
@@ -145,8 +146,8 @@ class Follower:
         self._changes = changes
         self._policy = policy
         self._disposal = disposal
-        self._new_session = new_session
-        self._end_session = end_session
+        self._new_client = new_client
+        self._end_client = end_client
         self._flush = flush
         self._settle = settle
         self._scope: trio.CancelScope | None = None  # covers all work for the current primary
@@ -158,7 +159,7 @@ class Follower:
         self._released.set()
         self._db_index = 0  # the stream's selected database while there is no link
         self._first_db_index = 0  # the database in which the next primary's stream starts
-        self._session: Session | None = None  # represents the primary
+        self._client: Client | None = None  # represents the primary
         self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = Refusals(config, log, stats, deps.die)
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
@@ -197,7 +198,7 @@ class Follower:
         `data_age_ms` is how long ago our data last matched the new primary's, or None if it is unrelated.
         """
         if self.applier is not None:
-            self.applier.ended = True
+            self.applier.end()
         self.primary = primary
         self._data_ms = None if data_age_ms is None else self._clock.update_steady() - data_age_ms
         self._data_of = None
@@ -214,8 +215,8 @@ class Follower:
     @property
     def selected_db(self) -> int:
         """The stream's selected database at the applied offset."""
-        session = self._session
-        return self._db_index if session is None else session.call.db.index
+        client = self._client
+        return self._db_index if client is None else client.db.index
 
     def begin_in(self, db_index: int) -> None:
         """Sets the database in which the stream continues after the snapshot that was loaded.
@@ -467,11 +468,12 @@ class Follower:
     # The stream
 
     async def _follow_stream(self, connection: BufferedStream, rest: bytes) -> None:
-        session = self._new_session(LinkTransport(self), connection.peer.encode())
-        session.call.db = session.call.databases[min(self._db_index, len(session.call.databases) - 1)]
-        self._session = session
+        client = self._new_client(connection.peer.encode())
+        client.on_close = self.drop
+        client.db = client.databases[min(self._db_index, len(client.databases) - 1)]
+        self._client = client
         applier = self.applier = Applier(
-            session, self._stream, self._clock, self._policy, self._refusals, self.deps.dispatch(),
+            client, self._stream, self._policy, self._refusals, self.deps.dispatch(),
             self._settle, self.deps.prepare,
         )  # fmt: skip
         self._data_ms = self._clock.update_steady()
@@ -497,11 +499,11 @@ class Follower:
                     ended.append(bad)
                     nursery.cancel_scope.cancel()
         finally:
-            applier.ended = True
+            applier.end()
             self.applier = None
-            self._db_index = session.call.db.index
-            self._session = None
-            self._end_session(session)
+            self._db_index = client.db.index
+            self._client = None
+            self._end_client(client)
         raise ended[0]
 
     async def _send_acks(
@@ -554,58 +556,3 @@ class Follower:
         """Closes the current connection; the follower then reconnects."""
         if self._attempt is not None:
             self._attempt.cancel()
-
-
-class LinkTransport:
-    """The transport of the session that represents the primary: replies are discarded."""
-
-    def __init__(self, follower: Follower) -> None:
-        self._follower = follower
-
-    def send(self, data: bytes) -> None:
-        """Primaries expect no replies."""
-
-    def send_paced(self, chunks: list[bytes]) -> None:
-        """As above."""
-
-    def send_with_next(self, data: bytes) -> None:
-        """As above."""
-
-    def send_now(self) -> None:
-        """As above."""
-
-    def hold_next(self) -> None:
-        """Nothing is sent, so there is nothing to hold."""
-
-    def push(self, data: bytes) -> None:
-        """Push messages are discarded too."""
-
-    def close(self, after_output: bool) -> None:  # noqa: ARG002  nothing is ever queued
-        self._follower.drop()
-
-    def resume(self) -> None:
-        """The stream's commands never wait."""
-
-    def trust(self) -> None:
-        """The primary is always trusted."""
-
-    def when_sent(self, callback: Callable[[], None]) -> None:
-        callback()
-
-    def may_queue(self, size_bytes: int) -> bool:  # noqa: ARG002  nothing is ever queued
-        return True
-
-    def output_bytes(self) -> int:
-        return 0
-
-    def output_parts(self) -> int:
-        return 0
-
-    def pending_bytes(self) -> int:
-        return 0
-
-    def descriptor(self) -> int:
-        return -1
-
-    def waits_for(self) -> str:
-        return "r"

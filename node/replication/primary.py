@@ -16,8 +16,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from node.base.clock import Clock
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.config.limits import replica_output_limit
@@ -27,27 +28,25 @@ from node.persistence.snapshot import Snapshots, StreamPosition
 from node.rdb.primitives import FieldExpiry
 from node.replication.acks import Acks
 from node.replication.confirmation import Confirmation
+from node.replication.links import Sender
 from node.replication.replicas import Replica, Replicas, State
 from node.replication.stream import Stream
 from node.replication.transfer import Transfer
-from node.client.session import Session
 
 _PING = [b"PING"]
-_GETACK = [b"REPLCONF", b"GETACK", b"*"]
-_GETACK_SYNCED = [b"REPLCONF", b"GETACK", b"AOF"]
 """Asks replicas to fsync first. redis-server ignores the last argument and treats it as a plain GETACK."""
 
 Spawn = Callable[[Callable[[], Awaitable[None]]], bool]
 """Starts a task; False while none can be started (the node does not run yet)."""
 
 
-class Primary:
+class Primary(Sender):
     """`makes_stream` returns whether the stream is produced here (a primary) or relayed (a replica).
 
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `may_cut` returns whether a snapshot taken now would hold all of the stream's changes. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
-    `abort` is `Clients.abort`, and `write_out` is `AofWriter.write_out`.
+    `abort` is `Clients.abort`.
     """
 
     def __init__(
@@ -56,7 +55,7 @@ class Primary:
         log: Log,
         clock: Clock,
         stats: Stats,
-        guards: Guards,
+        server_state: ServerState,
         timers: Timers,
         stream: Stream,
         snapshots: Snapshots,
@@ -67,15 +66,15 @@ class Primary:
         may_cut: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
-        abort: Callable[[Exception, list[Session]], None],
-        write_out: Callable[[], str],
+        abort: Callable[[Exception, list[Client]], None],
     ) -> None:
+        super().__init__(Replicas(), stream, clock, stats)
         self.abort = abort
         self._config = config
         self._log = log
         self._clock = clock
         self._stats = stats
-        self._guards = guards
+        self._server_state = server_state
         self._stream = stream
         self._snapshots = snapshots
         self._settle = settle
@@ -85,81 +84,58 @@ class Primary:
         self._transfer: Transfer | None = None
         self._pinged_ms = clock.steady_ms
         self._alone_since_ms = clock.steady_ms
-        self.replicas = Replicas()
         self.acks = Acks(self.replicas)
         self.confirmation = Confirmation(
             config,
             log,
             clock,
-            guards,
+            server_state,
             timers,
             stream,
             self.replicas,
-            self.acks,
             makes_stream,
-            self.update_guard,
-            write_out,
+            self.update_state,
         )
-        self.offset_held_until_ms = 0  # a fail-over compares offsets, so this node must not move its own
         self._selected_db = selected_db
         self._on_backlog = on_backlog
         self._may_cut = may_cut
-        guard_inputs = (
+        state_inputs = (
             directives.MIN_REPLICAS_TO_WRITE,
             directives.MIN_REPLICAS_MAX_LAG,
             directives.MIN_REPLICAS_TO_ACKNOWLEDGE,
             directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT,
             directives.MIN_REPLICAS_POLICY,
         )
-        config.on_change_of(guard_inputs, self.update_guard)
+        config.on_change_of(state_inputs, self.update_state)
         config.on_change(directives.REPL_BACKLOG_SIZE, self._resize_backlog)
-
-    @property
-    def offset_held(self) -> bool:
-        return self._clock.steady_ms < self.offset_held_until_ms
 
     # The stream
 
-    def flush(self, *, with_next: bool = False) -> None:
-        """Sends what was fed to the replicas; called at the end of every turn. With `with_next`, the data may
-        wait and be sent with the next data.
-        """
-        acks = self.acks
-        if (acks.wanted or acks.wanted_synced) and not self.offset_held:
-            if self._makes_stream() and self._stream.backlog is not None:
-                self._stream.feed_bare(_GETACK_SYNCED if acks.wanted_synced else _GETACK)
-            acks.wanted = acks.wanted_synced = False
-        data = self._stream.take()
-        if not data:
-            return
-        limit = replica_output_limit(self._config)
-        for replica in self.replicas:
-            replica.feed(data, with_next=with_next)
-            if replica.exceeds(limit, self._clock.steady_ms):
-                self._log.warning(
-                    f"Replica {replica.name} scheduled to be closed ASAP for overcoming of output buffer "
-                    "limits."
-                )
-                replica.session.transport.close(after_output=False)
-            elif replica.is_streaming:
-                self._stats.replication_output_bytes += len(data)
+    def keep_for(self, replica: Replica, data: bytes) -> None:
+        """Called with the stream for a replica that does not get it yet."""
+        replica.keep(data)
+        if replica.exceeds(replica_output_limit(self._config), self._clock.steady_ms):
+            self._log.warning(
+                f"Replica {replica.name} scheduled to be closed ASAP for overcoming of output buffer limits."
+            )
+            replica.client.close()
 
     def send_now(self) -> None:
         """Sends the data that `with_next` has delayed."""
         for replica in self.replicas:
-            replica.session.transport.send_now()
+            replica.client.send_now()
 
     def drop_replicas(self) -> None:
         """Closes every replica's connection, because the replication id has changed or the history ended."""
         for replica in self.replicas:
-            replica.session.transport.close(after_output=False)
+            replica.client.close()
 
     # A replica asks
 
-    def partial(self, session: Session, replid: bytes, offset: int) -> bool:
+    def partial(self, client: Client, replid: bytes, offset: int) -> bool:
         """PSYNC with a history: True if the replica continues from `offset`, the first byte it lacks."""
         self.flush()
-        replica = self.replicas.of(session)
+        replica = self.replicas.of(client)
         held = self._continuation(replica, replid, offset)
         if held is None:
             if replid != b"?":
@@ -168,12 +144,12 @@ class Primary:
         self._stats.sync_partial_ok += 1
         self._attach(replica, State.ONLINE)
         named = b" " + self._stream.replid if replica.understands_psync2 else b""
-        session.transport.send(b"+CONTINUE%b\r\n%b" % (named, held))
+        client.send(b"+CONTINUE%b\r\n%b" % (named, held))
         self._log.notice(
             f"Partial resynchronization request from {replica.name} accepted. "
             f"Sending {len(held)} bytes of backlog starting from offset {offset}."
         )
-        self.update_guard()
+        self.update_state()
         return True
 
     def _continuation(self, replica: Replica, replid: bytes, offset: int) -> bytes | None:
@@ -203,10 +179,10 @@ class Primary:
             )
         return held
 
-    def full(self, session: Session, acknowledges: bool) -> None:
+    def full(self, client: Client, acknowledges: bool) -> None:
         """The replica gets a snapshot, now or when its turn comes."""
         self._stats.sync_full += 1
-        replica = self.replicas.of(session)
+        replica = self.replicas.of(client)
         replica.acknowledges = acknowledges
         self._attach(replica, State.WAITING)
         self.open_backlog()
@@ -216,8 +192,7 @@ class Primary:
         replica.state = state
         replica.ack_ms = replica.asked_ms = self._clock.steady_ms
         self._stream.is_for_older |= replica.field_expiry is not FieldExpiry.REDIS
-        replica.session.is_replica = True
-        replica.session.update_guard()
+        replica.client.is_replica = True
 
     def open_backlog(self) -> None:
         """Creates the backlog, with a new replication id, unless there is one."""
@@ -268,8 +243,8 @@ class Primary:
     def _give(self, replica: Replica, whole: bytes) -> None:
         """Sends the replica a complete snapshot that was just taken."""
         self.begin(replica)
-        replica.session.transport.send(b"$%d\r\n" % len(whole))
-        replica.session.transport.send(whole)
+        replica.client.send(b"$%d\r\n" % len(whole))
+        replica.client.send(whole)
         self.finish(replica, starts_on_ack=False)
 
     def _fits_output(self, size: int) -> bool:
@@ -304,7 +279,7 @@ class Primary:
         stream.select_again()
         replica.state = State.LOADING
         if replica.acknowledges:
-            replica.session.transport.send(b"+FULLRESYNC %b %d\r\n" % (stream.replid, stream.offset))
+            replica.client.send(b"+FULLRESYNC %b %d\r\n" % (stream.replid, stream.offset))
 
     def finish(self, replica: Replica, starts_on_ack: bool) -> None:
         """The replica has been sent all of its snapshot."""
@@ -320,7 +295,7 @@ class Primary:
         if not starts_on_ack:
             replica.release()
         self._log.notice(f"Synchronization with replica {replica.name} succeeded")
-        self.update_guard()
+        self.update_state()
 
     def transfer_ended(self) -> None:
         self._transfer = None
@@ -332,30 +307,23 @@ class Primary:
 
     # What replicas say
 
-    def acknowledged(self, session: Session, offset: int, synced_offset: int | None = None) -> None:
-        """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk."""
-        replica = self.replicas.find(session)
-        if replica is None or replica.state is State.GREETING:
-            return
-        replica.ack_offset = max(replica.ack_offset, offset)
-        replica.ack_ms = self._clock.steady_ms
-        if synced_offset is not None:
-            replica.synced_offset = max(replica.synced_offset, synced_offset)
+    def heard_from(self, replica: Replica) -> None:
+        """Called after an acknowledgement that may change more than which replies are held."""
         if replica.state is State.ONLINE:
             replica.has_loaded = True
             if replica.starts_on_ack:
                 replica.release()
         self.acks.arrived()
-        self.update_guard()
+        self.update_state()
 
-    def closed(self, session: Session) -> None:
-        """A session is gone."""
-        replica = self.replicas.remove(session)
+    def closed(self, client: Client) -> None:
+        """A client is gone."""
+        replica = self.replicas.remove(client)
         if replica is None:
             return
         self._log.notice(f"Connection with replica {replica.name} lost.")
         self._alone_since_ms = self._clock.steady_ms
-        self.update_guard()
+        self.update_state()
 
     def good_replicas(self) -> int:
         """How many are online and not slower than min-replicas-max-lag."""
@@ -367,13 +335,14 @@ class Primary:
         """The number of online replicas that have acknowledged having our data."""
         return sum(replica.has_loaded for replica in self.replicas.online())
 
-    def update_guard(self) -> None:
+    def update_state(self) -> None:
         """Refuses writes while there are too few replicas for min-replicas-to-write, or to confirm writes."""
         least = self._config[directives.MIN_REPLICAS_TO_WRITE]
         wanted = self._makes_stream() and least > 0 and self._config[directives.MIN_REPLICAS_MAX_LAG] > 0
         self.confirmation.update()
         few = wanted and self.good_replicas() < least
-        self._guards.set(Guard.FEW_REPLICAS, few or self.confirmation.refuses)
+        self.has_too_few = few or self.confirmation.refuses
+        self._server_state.set(StateFlag.FEW_REPLICAS, self.has_too_few)
 
     # Time
 
@@ -383,14 +352,16 @@ class Primary:
         self._drop_silent(now_ms)
         self._ping(now_ms)
         for replica in self.replicas.waiting() + (self._transfer.spooling() if self._transfer else []):
-            replica.session.transport.send(b"\n")  # a keep-alive while the replica waits
+            replica.client.send(b"\n")  # a keep-alive while the replica waits
         self._age_backlog(now_ms)
         self.start_waiting()
-        self.update_guard()
+        self.update_state()
 
     def _ping(self, now_ms: int) -> None:
         period_ms = self._config[directives.REPL_PING_REPLICA_PERIOD] * 1000
-        if Guard.PAUSED in self._guards:  # keep the offset still, but without letting the links time out
+        if (
+            StateFlag.PAUSED in self._server_state
+        ):  # keep the offset still, but without letting the links time out
             period_ms = max(period_ms, self._config[directives.REPL_TIMEOUT] * 500)
         # A replica at offset 0 may lack all data and is hidden from clients, so send the first PING at once.
         if now_ms - self._pinged_ms < period_ms and self._stream.offset:
@@ -402,10 +373,10 @@ class Primary:
     def _drop_silent(self, now_ms: int) -> None:
         limit_ms = self._config[directives.REPL_TIMEOUT] * 1000
         for replica in self.replicas.online():
-            heard_ms = max(replica.ack_ms, replica.session.last_seen_ms)  # it sends newlines while loading
+            heard_ms = max(replica.ack_ms, replica.client.last_seen_ms)  # it sends newlines while loading
             if replica.acknowledges and now_ms - heard_ms > limit_ms:
                 self._log.warning(f"Disconnecting timedout replica (streaming sync): {replica.name}")
-                replica.session.transport.close(after_output=False)
+                replica.client.close()
 
     def _age_backlog(self, now_ms: int) -> None:
         ttl_s = self._config[directives.REPL_BACKLOG_TTL]

@@ -23,8 +23,8 @@ from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log
 from node.observe.stats import Stats
+from node.registry.command import Command
 from node.registry.foreign import is_foreign
-from node.registry.registry import Command
 from node.replication.handshake import shown
 
 

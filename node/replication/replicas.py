@@ -1,6 +1,6 @@
 """One replica as its primary sees it, and the collection of all of them.
 
-A replica is a client session that asked for the stream. It waits for a snapshot (`WAITING`), receives it
+A replica is a client client that asked for the stream. It waits for a snapshot (`WAITING`), receives it
 (`LOADING`: changes after the snapshot point are buffered for it), and then receives the stream (`ONLINE`).
 After a snapshot with an end mark, the stream starts only with the replica's first acknowledgement:
 redis-server looks for the mark at the end of what it has read, so nothing may follow it directly.
@@ -15,9 +15,10 @@ from enum import Enum
 
 import trio
 
+from node.client.client import Client
 from node.config.special import BufferLimit
 from node.rdb.primitives import FieldExpiry
-from node.client.session import Session
+from node.replication.links import Link, Links
 
 REPLICA_VERSION = (9, 0, 0)
 """The Valkey version that Shoal announces to its primary: the first that reads hashes with field deadlines.
@@ -37,7 +38,7 @@ class State(Enum):
     SNAPSHOT_ONLY = "rdb_transmitted"  # wanted only the snapshot, and has it
 
 
-class Replica:
+class Replica(Link):
     """`ack_offset` is the last acknowledged offset and `ack_ms` its Unix time. `synced_offset` is the offset
     that the replica has on disk, or -1 if it has no append-only file.
     """
@@ -46,22 +47,16 @@ class Replica:
         "_held",
         "_held_bytes",
         "_soft_since_ms",
-        "ack_ms",
-        "ack_offset",
+        "_state",
         "acknowledges",
         "address",
         "asked_ms",
         "changed",
         "gone",
-        "has_loaded",
         "has_rdb_channel",
         "node_id",
         "port",
-        "session",
         "snapshot_only",
-        "starts_on_ack",
-        "state",
-        "synced_offset",
         "understands_eof",
         "understands_psync2",
         "version",
@@ -69,9 +64,9 @@ class Replica:
         "wants_keys",
     )
 
-    def __init__(self, session: Session) -> None:
-        self.session = session
-        self.address = session.address.rpartition(b":")[0].strip(b"[]")
+    def __init__(self, client: Client) -> None:
+        super().__init__(client)
+        self.address = client.address.rpartition(b":")[0].strip(b"[]")
         self.port = 0
         self.state = State.GREETING
         self.understands_eof = False
@@ -82,13 +77,8 @@ class Replica:
         self.version: tuple[int, ...] = ()  # sent by Valkey since 8.0; Redis does not send one
         self.node_id = b""  # cluster node id; sent by replicas whose primary may tell them to take over
         self.acknowledges = True  # False after SYNC, which is older than acknowledgements
-        self.ack_offset = 0
-        self.synced_offset = -1
-        self.ack_ms = 0
         self.asked_ms = 0
-        self.starts_on_ack = False
         self.gone = False
-        self.has_loaded = False  # it has acknowledged that it holds our data
         self.changed = trio.Event()  # set when its output has drained, or it has disconnected
         self._held: list[bytes] = []
         self._held_bytes = 0
@@ -99,7 +89,7 @@ class Replica:
         """The replica's name in log lines."""
         if self.port:
             return f"{self.address.decode()}:{self.port}"
-        return f"client id #{self.session.id}"
+        return f"client id #{self.client.id}"
 
     @property
     def knows_setslot(self) -> bool:
@@ -114,19 +104,20 @@ class Replica:
         return FieldExpiry.VALKEY if self.version >= _HAS_FIELD_EXPIRY_SINCE else FieldExpiry.REDIS_7
 
     @property
-    def is_streaming(self) -> bool:
-        return self.state is State.ONLINE and not self.starts_on_ack
+    def state(self) -> State:
+        return self._state
+
+    @state.setter
+    def state(self, state: State) -> None:
+        self._state, self.is_online = state, state is State.ONLINE
 
     def lag_s(self, now_ms: int) -> int:
         """Seconds since the last acknowledgement; 0 unless the replica is online."""
         return max(0, now_ms - self.ack_ms) // 1000 if self.state is State.ONLINE else 0
 
-    def feed(self, data: bytes, *, with_next: bool = False) -> None:
-        """Sends, buffers or ignores the next bytes of the stream, depending on the replica's state."""
-        if self.is_streaming:
-            transport = self.session.transport
-            (transport.send_with_next if with_next else transport.send)(data)
-        elif self.state in (State.LOADING, State.ONLINE) and not self.snapshot_only:
+    def keep(self, data: bytes) -> None:
+        """Buffers or ignores the next bytes of the stream, which the replica does not get yet."""
+        if self.state in (State.LOADING, State.ONLINE) and not self.snapshot_only:
             self._held.append(data)
             self._held_bytes += len(data)
 
@@ -134,7 +125,7 @@ class Replica:
         """Sends the buffered stream; from now on the stream is sent directly."""
         self.starts_on_ack = False
         for data in self._held:
-            self.session.transport.send(data)
+            self.client.send(data)
         self._held.clear()
         self._held_bytes = 0
 
@@ -158,45 +149,41 @@ class Replica:
 
     async def drained(self, timeout_s: float) -> bool:
         """Waits until the socket has accepted all output, or the replica is gone; False on a time-out."""
-        transport = self.session.transport
-        if self.gone or not transport.output_bytes():
+        if self.gone or not self.client.output_bytes():
             return True
         self.changed = trio.Event()
-        transport.when_sent(self.changed.set)
+        self.client.when_sent(self.changed.set)
         with trio.move_on_after(timeout_s):
             await self.changed.wait()
         return self.changed.is_set()
 
 
-class Replicas:
-    """All replicas in order of arrival, including sessions that have only sent REPLCONF so far."""
-
-    def __init__(self) -> None:
-        self._by_session: dict[int, Replica] = {}
+class Replicas(Links):
+    """All replicas in order of arrival, including clients that have only sent REPLCONF so far."""
 
     def __iter__(self) -> Iterator[Replica]:
         return iter(self.present())
 
     def present(self) -> list[Replica]:
         """The replicas that have asked for the stream."""
-        return [r for r in self._by_session.values() if r.state is not State.GREETING]
+        return [r for r in self.by_id.values() if r.state is not State.GREETING]
 
     def __len__(self) -> int:
-        return sum(r.state is not State.GREETING for r in self._by_session.values())
+        return sum(r.state is not State.GREETING for r in self.by_id.values())
 
-    def of(self, session: Session) -> Replica:
-        """The session's record, created if needed. This does not make the session a replica."""
-        replica = self._by_session.get(session.id)
+    def of(self, client: Client) -> Replica:
+        """The client's record, created if needed. This does not make the client a replica."""
+        replica = self.by_id.get(client.id)
         if replica is None:
-            replica = self._by_session[session.id] = Replica(session)
+            replica = self.by_id[client.id] = Replica(client)
         return replica
 
-    def find(self, session: Session) -> Replica | None:
-        return self._by_session.get(session.id)
+    def find(self, client: Client) -> Replica | None:
+        return self.by_id.get(client.id)
 
-    def remove(self, session: Session) -> Replica | None:
-        """Forgets a session; returns the replica it was, if it was one."""
-        replica = self._by_session.pop(session.id, None)
+    def remove(self, client: Client) -> Replica | None:
+        """Forgets a client; returns the replica it was, if it was one."""
+        replica = self.by_id.pop(client.id, None)
         if replica is None:
             return None
         replica.leave()

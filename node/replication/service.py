@@ -16,12 +16,14 @@ import trio
 
 from node.base.clock import Clock
 from node.base.errors import CommandError
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers, next_second
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.changes import Changes
+from node.keyspace.changes import Changes, Sink
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
 from node.observe.log import Log
@@ -33,23 +35,21 @@ from node.replication.follower import Follower, FollowerDeps
 from node.replication.primary import Primary
 from node.replication.replicas import Replica, State
 from node.replication.stream import Stream
-from node.resp.encode import error, integer
-from node.client.call import Call
-from node.client.session import Block, Session, Transport
+from node.resp.encode import command, error, integer
 
 UNBLOCKED = error(
     b"UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
 )
 
-Sink = Callable[[int, list[bytes]], None]
 Task = Callable[[], Awaitable[None]]
 
 
 class Replication:
-    """One per node. `sinks` is the list from `node.dispatch.propagation`. `expected_replicas` returns how many
-    replicas this node should have, or None if unknown. `may_cut` returns whether a snapshot may be taken now.
+    """One per node. `sinks` is the list from `node.dispatch.propagation`. `expected_replicas` returns how
+    many replicas this node should have, or None if unknown. `may_cut` returns whether a snapshot may be taken
+    now.
 
-    Services register callbacks in `on_role_change`, `on_link_session` (a new session represents the primary)
+    Services register callbacks in `on_role_change`, `on_link_session` (a new client represents the primary)
     and `on_data_replaced` (the data set was replaced, so every key may have changed).
     """
 
@@ -59,7 +59,7 @@ class Replication:
         log: Log,
         clock: Clock,
         stats: Stats,
-        guards: Guards,
+        server_state: ServerState,
         clients: Clients,
         timers: Timers,
         databases: list[Database],
@@ -68,7 +68,7 @@ class Replication:
         disposal: Disposal,
         sinks: list[Sink],
         snapshots: Snapshots,
-        new_call: Callable[[], Call],
+        new_client: Callable[[int], Client],
         settle: Callable[[], None],
         loading: Loading,
         expected_replicas: Callable[[], int | None],
@@ -78,12 +78,12 @@ class Replication:
         self._config = config
         self._log = log
         self._clock = clock
-        self._guards = guards
+        self._server_state = server_state
         self._clients = clients
         self._timers = timers
         self._policy = policy
         self._sinks = sinks
-        self._new_call = new_call
+        self._make_client = new_client
         self._settle = settle
         self._nursery: trio.Nursery | None = None
         self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
@@ -91,17 +91,17 @@ class Replication:
         self._withheld = False  # whether replicas are refused
         self.on_role_change: list[Callable[[], None]] = []
         self.on_data_replaced: list[Callable[[], None]] = []
-        self.on_link_session: list[Callable[[Session], None]] = []
+        self.on_link_client: list[Callable[[Client], None]] = []
         self.stream = Stream()
         self.primary = Primary(
-            config, log, clock, stats, guards, timers, self.stream, snapshots, settle, self._spawn,
+            config, log, clock, stats, server_state, timers, self.stream, snapshots, settle, self._spawn,
             lambda: self.is_primary, lambda: self.expected_replicas(), may_cut,
             lambda: 0 if self.is_primary else self.follower.selected_db,
-            self._choose_sink, clients.abort, deps.write_out,
+            self._choose_sink, clients.abort,
         )  # fmt: skip
         self.follower = Follower(
             config, log, clock, stats, self.stream, databases, changes, policy, disposal,
-            self._new_link_session,
+            self._new_link_client,
             clients.remove, self.primary.flush, settle, loading,
             self._update_guards, self._data_replaced, self.primary.drop_replicas, deps,
         )  # fmt: skip
@@ -226,7 +226,7 @@ class Replication:
         self.primary.alone_from_now()
         self._choose_sink()
         for db_index, key in expired:
-            self.stream.feed(db_index, [b"DEL", key])
+            self.stream.feed(db_index, command([b"DEL", key]))
         self.primary.flush()
 
     def follow_for(self, host: str, port: int, client: str) -> bool:
@@ -269,7 +269,7 @@ class Replication:
 
     # Requests
 
-    def give_way(self, session: Session, replid: bytes) -> None:
+    def give_way(self, client: Client, replid: bytes) -> None:
         """PSYNC … FAILOVER: our primary wants to be our replica. Raises CommandError."""
         self._log.notice(f"Failover request received for replid {replid.decode('ascii', 'replace')}.")
         if self.is_primary:
@@ -278,8 +278,8 @@ class Replication:
             raise CommandError(b"ERR PSYNC FAILOVER replid must match my replid.")
         self._config.store(directives.REPLICAOF, None)
         self.promote()
-        client = f"id={session.id} addr={session.address.decode()}"
-        self._log.notice(f"MASTER MODE enabled (failover request from '{client}')")
+        asker = f"id={client.id} addr={client.address.decode()}"
+        self._log.notice(f"MASTER MODE enabled (failover request from '{asker}')")
 
     def withhold(self, *, withheld: bool) -> None:
         """While withheld, existing replicas are disconnected and new ones are refused."""
@@ -287,31 +287,31 @@ class Replication:
             self.primary.drop_replicas()
         self._withheld = withheld
 
-    def serve(self, session: Session, replid: bytes | None, offset: int) -> None:
+    def serve(self, client: Client, replid: bytes | None, offset: int) -> None:
         """PSYNC (with a replication id, or `?`), or SYNC (None): turns a client into a replica.
 
         The reply is sent at once, or when a snapshot is ready. Raises CommandError.
         """
-        if session.is_replica:
+        if client.is_replica:
             return
         if self.failover.active:
             raise CommandError(b"NOMASTERLINK Can't SYNC while failing over")
-        if self._withheld and not self.primary.replicas.of(session).snapshot_only:
+        if self._withheld and not self.primary.replicas.of(client).snapshot_only:
             raise CommandError(b"NOMASTERLINK Can't SYNC with the copy of another node")
         if not self.is_primary and not self.link_up:
             raise CommandError(b"NOMASTERLINK Can't SYNC while not connected with my master")
-        name = self.primary.replicas.of(session).name
+        name = self.primary.replicas.of(client).name
         self._log.notice(f"Replica {name} asks for synchronization")
-        if replid is None or not self.primary.partial(session, replid, offset):
-            self.primary.full(session, acknowledges=replid is not None)
+        if replid is None or not self.primary.partial(client, replid, offset):
+            self.primary.full(client, acknowledges=replid is not None)
 
-    def wait(self, session: Session, count: int, deadline_ms: int | None) -> bytes | Block:
+    def wait(self, client: Client, count: int, deadline_ms: int | None) -> bytes | Block:
         """WAIT: blocks until `count` replicas have acknowledged all writes so far."""
         offset, acks = self.stream.data_offset, self.primary.acks
         have = acks.count(offset)
-        if have >= count or session.deny_blocking:
+        if have >= count or client.in_unit:
             return integer(have)
-        waiter = acks.wait(offset, count, lambda have: self._clients.unblock(session, integer(have)))
+        waiter = acks.wait(offset, count, lambda have: self._clients.unblock(client, integer(have)))
         return Block(b"wait", deadline_ms, lambda: integer(acks.count(offset)), waiter.cancel)
 
     def lagging(self) -> list[str]:
@@ -328,7 +328,7 @@ class Replication:
         ]
         if behind and offset != self._asked_offset:
             self._asked_offset = offset
-            self.primary.acks.wanted = True
+            self.primary.acks.ask()
             self.primary.flush()
         return behind
 
@@ -385,16 +385,17 @@ class Replication:
 
     def choose_expiry(self) -> None:
         """To be called when `keys_expire` or the import mode may have changed."""
+        self._policy.would_expire, self._policy.is_replica = self.keys_expire, not self.is_primary
         self._policy.expires = self.keys_expire and not self._policy.imports
 
     @property
     def keys_expire(self) -> bool:
         """Whether keys may expire: not on a replica, and not while writes are paused."""
-        return self.is_primary and not (self.primary.offset_held or Guard.PAUSED in self._guards)
+        return self.is_primary and not (self.primary.offset_held or StateFlag.PAUSED in self._server_state)
 
     def _choose_sink(self) -> None:
         tell: Sink = self.stream.feed
-        wanted = self.is_primary and self.stream.backlog is not None
+        wanted = self.stream.is_produced = self.is_primary and self.stream.backlog is not None
         if wanted and tell not in self._sinks:
             self._sinks.append(tell)
         elif not wanted and tell in self._sinks:
@@ -403,10 +404,10 @@ class Replication:
     def _update_guards(self) -> None:
         config = self._config
         replica = not self.is_primary
-        self._guards.set(Guard.REPLICA, replica and config[directives.REPLICA_READ_ONLY])
+        self._server_state.set(StateFlag.REPLICA, replica and config[directives.REPLICA_READ_ONLY])
         stale = replica and not self.link_up and not config[directives.REPLICA_SERVE_STALE_DATA]
-        self._guards.set(Guard.STALE, stale)
-        self.primary.update_guard()
+        self._server_state.set(StateFlag.STALE, stale)
+        self.primary.update_state()
 
     def _data_replaced(self) -> None:
         for callback in self.on_data_replaced:
@@ -414,16 +415,16 @@ class Replication:
 
     def _end_blocks(self) -> None:
         """Unblocks and closes blocked clients, which would wait for ever on a replica."""
-        for session in self._clients:
-            if session.blocked is not None and session.blocked.kind != POSTPONED:
-                self._clients.unblock(session, UNBLOCKED)
-                session.transport.close(after_output=True)
+        for client in self._clients:
+            if client.blocked is not None and client.blocked.kind != POSTPONED:
+                self._clients.unblock(client, UNBLOCKED)
+                client.close_after_reply()
 
-    def _new_link_session(self, transport: Transport, address: bytes) -> Session:
-        session = Session(next(self._clients.next_ids), self._new_call(), transport, address, b"")
-        session.from_primary = True
-        session.update_guard()
-        self._clients.add(session)
-        for callback in self.on_link_session:
-            callback(session)
-        return session
+    def _new_link_client(self, address: bytes) -> Client:
+        client = self._make_client(next(self._clients.next_ids))
+        client.address = address
+        client.from_primary = True
+        self._clients.add(client)
+        for callback in self.on_link_client:
+            callback(client)
+        return client

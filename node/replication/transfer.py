@@ -17,10 +17,10 @@ from typing import IO, Protocol
 
 import trio
 
+from node.client.client import Client
 from node.observe.log import Log
 from node.persistence.snapshot import PIECE_BYTES, SnapshotChild, SnapshotError, Snapshots, StreamPosition
 from node.replication.replicas import Replica
-from node.client.session import Session
 
 
 class Side(Protocol):
@@ -31,7 +31,7 @@ class Side(Protocol):
     def finish(self, replica: Replica, starts_on_ack: bool) -> None: ...
     def transfer_ended(self) -> None: ...
     def stall_timeout_s(self) -> float: ...
-    def abort(self, error: Exception, sessions: list[Session], /) -> None: ...
+    def abort(self, error: Exception, clients: list[Client], /) -> None: ...
 
 
 class Transfer:
@@ -69,9 +69,9 @@ class Transfer:
         except (SnapshotError, OSError) as failed:
             self._log.warning(f"SYNC failed. BGSAVE child returned an error: {failed}")
             for replica in self._left():
-                replica.session.transport.close(after_output=False)
+                replica.client.close()
         except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
-            self._side.abort(failed, [replica.session for replica in self._left()])
+            self._side.abort(failed, [replica.client for replica in self._left()])
         finally:
             self._side.transfer_ended()
             self._settle()
@@ -139,10 +139,10 @@ class Transfer:
     async def _send(self, data: bytes) -> None:
         """Sends the next bytes to all replicas and waits until every socket has accepted them."""
         for replica in self._left():
-            replica.session.transport.send(data)
+            replica.client.send(data)
         self._settle()
         for replica in self._left():
             if not await replica.drained(self._side.stall_timeout_s()):
                 self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")
-                replica.session.transport.close(after_output=False)
+                replica.client.close()
         await trio.lowlevel.checkpoint()

@@ -90,7 +90,7 @@ class Client:
         a unix socket's path.
 
         `timeout_s` applies to connecting and, unless a call overrides it, to each call. Raises
-        ConnectError, ReplyError when the password is refused, or what `call` raises.
+        ConnectError, ReplyError when the password is refused, or what `client` raises.
         """
         stream = await connect(host, port, timeout_s=timeout_s, local_host=local_host, tls=tls)
         client = cls(stream, timeout_s=timeout_s)

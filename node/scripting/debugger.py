@@ -27,15 +27,18 @@ import hiredis
 import trio
 
 from node.base.errors import CommandError
+from node.client.client import Client
+from node.keyspace.changes import Sink
 from node.observe.log import Log
 from node.persistence.child import run_child
 from node.resp.encode import RESP3, command, error
+from node.resp.request import RequestParser
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
-from node.scripting.runs import Run, Runs
+from node.scripting.runs import Run
 from node.scripting.script_flags import shebang
 from node.scripting.scripts import sha1hex
 from node.scripting.stepping import Stepping
-from node.client.session import Session
+from node.scripting.supervision import Runs
 
 CHILDREN_MAX = 8
 _WAITING_MAX = 64  # requests that a client may pipeline
@@ -51,12 +54,12 @@ class DebuggerDeps(NamedTuple):
     """What the debugger needs from the rest of the node: see node.app.wire_scripting."""
 
     fork: Callable[[], int]
-    tell_only: Callable[[Callable[[int, list[bytes]], None]], None]  # in the child: sets the only change sink
+    tell_only: Callable[[Sink], None]  # in the child: sets the only change sink
     hold_writes: Callable[[bool], None]  # holds or releases other clients' writes
     may_write: Callable[[], bool]  # whether nothing else holds writes back
     now_ms: Callable[[], int]
     settle: Callable[[], None]
-    report: Callable[[Exception, Session], None]  # logs and counts an internal error
+    report: Callable[[Exception, Client], None]  # logs and counts an internal error
 
 
 class _Debugged:
@@ -79,7 +82,7 @@ class _Debugged:
 
 
 class Debugger:
-    """One per node. `wanted` are the sessions whose next script is debugged."""
+    """One per node. `wanted` are the clients whose next script is debugged."""
 
     deps: DebuggerDeps
 
@@ -97,28 +100,28 @@ class Debugger:
         async with trio.open_nursery() as self._nursery:
             await trio.sleep_forever()
 
-    def want(self, session: Session, keeps: bool) -> None:
-        self.forget(session)
-        self.wanted.add(session.id)
+    def want(self, client: Client, keeps: bool) -> None:
+        self.forget(client)
+        self.wanted.add(client.id)
         if keeps:
-            self._keeping.add(session.id)
+            self._keeping.add(client.id)
 
-    def forget(self, session: Session) -> None:
-        """Called when the session turns debugging off or has closed."""
-        self.wanted.discard(session.id)
-        self._keeping.discard(session.id)
-        if debugged := self._debugged.get(session.id):
+    def forget(self, client: Client) -> None:
+        """Called when the client turns debugging off or has closed."""
+        self.wanted.discard(client.id)
+        self._keeping.discard(client.id)
+        if debugged := self._debugged.get(client.id):
             debugged.scope.cancel()
 
-    def begin(self, session: Session, argv: list[bytes], key_count: int, read_only: bool) -> bytes:
-        """EVAL of a session that is `wanted`; the reply comes later. Raises CommandError."""
-        if session.deny_blocking or self._nursery is None:
+    def begin(self, client: Client, argv: list[bytes], key_count: int, read_only: bool) -> bytes:
+        """EVAL of a client that is `wanted`; the reply comes later. Raises CommandError."""
+        if client.in_unit or self._nursery is None:
             raise CommandError(b"ERR A script cannot be debugged inside a transaction or while loading")
         if len(self._debugged) >= CHILDREN_MAX:
             raise CommandError(b"ERR Too many scripts are being debugged")
-        run = Run(session, argv, sha1hex(argv[1]), shebang(argv[1])[0], is_function=False)
+        run = Run(client, argv, sha1hex(argv[1]), shebang(argv[1])[0], False)
         self._runs.check(run, read_only)
-        debugged = _Debugged(run, key_count, keeps=session.id in self._keeping and not run.read_only)
+        debugged = _Debugged(run, key_count, keeps=client.id in self._keeping and not run.read_only)
         ours, theirs = socket.socketpair()
         with theirs:
             try:
@@ -128,10 +131,9 @@ class Debugger:
                 raise CommandError(b"ERR Fork() failed: can't run EVAL in debugging mode") from failed
             if not pid:
                 run_child(theirs.fileno(), partial(self._work, debugged, theirs), self._log)
-        self.forget(session)
-        self._debugged[session.id] = debugged
-        session.taken = debugged.take
-        session.update_guard()
+        self.forget(client)
+        self._debugged[client.id] = debugged
+        client.intercept = debugged.take
         if debugged.keeps:
             self.deps.hold_writes(True)
         self._nursery.start_soon(self._attend, debugged, pid, ours)
@@ -140,19 +142,19 @@ class Debugger:
     # In the node
 
     async def _attend(self, debugged: _Debugged, pid: int, link: socket.socket) -> None:
-        session = debugged.run.session
+        client = debugged.run.client
         try:
             with debugged.scope:
                 async with trio.SocketStream(trio.socket.from_stdlib_socket(link)) as stream:
-                    session.transport.send(await self._relay(debugged, stream))
+                    client.send(await self._relay(debugged, stream))
         except Exception as failed:  # noqa: BLE001  a bug costs only this client
-            self.deps.report(failed, session)
+            self.deps.report(failed, client)
         finally:
             os.kill(pid, signal.SIGKILL)
-            del self._debugged[session.id]
+            del self._debugged[client.id]
             if debugged.keeps:
                 self.deps.hold_writes(False)
-            session.transport.close(after_output=True)
+            client.close_after_reply()
             self.deps.settle()
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(os.waitpid, pid, 0)
@@ -168,7 +170,7 @@ class Debugger:
                     if told[0] == b"change":
                         changes.append((int(told[1]), told[2:]))
                     elif told[0] == b"stop":
-                        debugged.run.session.transport.send(told[1])
+                        debugged.run.client.send(told[1])
                         self.deps.settle()
                         await stream.send_all(command(await debugged.requests.receive()))
                     else:
@@ -182,21 +184,21 @@ class Debugger:
         if not self.deps.may_write():
             return error(_NOT_KEPT)
         runs, debugged_run = self._runs, debugged.run
-        session = debugged_run.session
-        session.call.now_ms = self.deps.now_ms()
-        run = Run(session, debugged_run.argv, debugged_run.name, None, is_function=False)
+        client = debugged_run.client
+        client.now_ms = self.deps.now_ms()
+        run = Run(client, debugged_run.argv, debugged_run.name, None, False)
         try:
-            runs.check(run, read_only=False)
+            runs.check(run, False)
         except CommandError as refused:
             return refused.reply
-        put = runs.begin(run, 0)
+        runs.begin(run)
         try:
             for db_index, words in changes:
-                session.call.db = session.call.databases[db_index]
+                client.db = client.databases[db_index]
                 if (reply := runs.call(words)).startswith(b"-"):
                     return reply
         finally:
-            runs.end(run, put)
+            runs.finish(run)
         return None
 
     # In the child
@@ -210,9 +212,10 @@ class Debugger:
                 reader.feed(link.recv(_READ_BYTES) or _end())
             return list(request)
 
-        def tell(db_index: int, words: list[bytes]) -> None:
-            if debugged.keeps and words[0] not in (b"MULTI", b"EXEC"):
-                link.sendall(command([b"change", b"%d" % db_index, *words]))
+        def tell(db_index: int, commands: bytes) -> None:
+            for argv in RequestParser().feed(commands) if debugged.keeps else ():
+                if argv[0] not in (b"MULTI", b"EXEC"):
+                    link.sendall(command([b"change", b"%d" % db_index, *argv]))
 
         self.deps.tell_only(tell)
         stepping = Stepping(debugged.run.argv[1], self._runs, converse)
@@ -228,12 +231,13 @@ class Debugger:
         wrong = interpreter.compile(run.name, shebang(run.argv[1])[1])
         if wrong is not None:
             return error(b"ERR Error compiling script (new function): " + wrong)
-        for_resp3 = run.session.call.reply is RESP3
-        put = self._runs.begin(run, debugged.key_count)
+        for_resp3 = run.client.reply is RESP3
+        self._runs.begin(run)
         try:
             return interpreter.run_script(run.name, for_resp3, debugged.key_count, run.argv[3:])[0]
         finally:
-            self._runs.end(run, put)
+            self._runs.finish(run)
+            self._runs.deps.propagation.drain()
 
 
 def _end() -> NoReturn:

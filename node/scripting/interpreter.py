@@ -1,6 +1,6 @@
 """A Lua 5.1 sandbox: compiles and runs untrusted scripts.
 
-A script's environment is built in Lua (`lua/sandbox.lua`) from compiled parts (`node.compiled.lua`), which
+A script's environment is built in Lua (`lua/sandbox.lua`) from compiled parts (`node.scripting.lua`), which
 also run scripts and their commands. Lupa provides Lua and handles the rare operations: compiling, and
 functions such as `redis.log`. Only strings, numbers, booleans and None cross that boundary. No Python object
 is reachable by name in Lua, and no exception passes through Lua (`Interpreter._safe`).

@@ -10,59 +10,41 @@ from __future__ import annotations
 from functools import lru_cache
 
 from node.base.errors import CommandError
-from node.base.guards import Guards
-from node.scripting.lua.bridge import Commands
+from node.base.state import ServerState
 from node.config.config import Config
 from node.observe.info import Fields, Of, Sources
 from node.observe.log import Log
 from node.observe.memory import human
-from node.observe.stats import Stats
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError
 from node.rdb.file import OP_FUNCTION, OP_FUNCTION_PRE_RELEASE
 from node.rdb.primitives import Reader, Writer
 from node.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
-from node.registry.args import NOT_INTEGER, integer
-from node.registry.registry import Command
-from node.registry.spec import Flag
-from node.resp.encode import RESP3, error
 from node.scripting.debugger import Debugger
-from node.scripting.interpreter import Interpreter, Reply, ScriptMemoryError
-from node.scripting.libraries import Function, FunctionLibraries, Library
-from node.scripting.runs import Run, Runs, ScriptDeps
-from node.scripting.script_flags import ScriptFlag, library_header, parse_flags, shebang
+from node.scripting.evaluation import NO_MEMORY, Evaluation
+from node.scripting.interpreter import Interpreter, ScriptMemoryError
+from node.scripting.libraries import FunctionLibraries, Library
+from node.scripting.lua.bridge import Commands
+from node.scripting.script_flags import library_header, parse_flags
 from node.scripting.scripts import Script, Scripts, sha1hex
 from node.scripting.stepping import Stepping
-from node.client.session import Session
-
-_ERROR = ord("-")
-NO_MEMORY = b"ERR There is not enough memory in Lua for this script"
-_FEW_KEYS = {b"%d" % count: count for count in range(10)}
-COLLECT_BYTES = 32 * 1024 * 1024
-"""An interpreter that holds more than this after a script collects its garbage."""
+from node.scripting.supervision import Runs
 
 
-class Scripting:
+class Scripting(Evaluation):
     """One per node."""
 
-    def __init__(self, config: Config, log: Log, guards: Guards, stats: Stats) -> None:
+    def __init__(self, config: Config, log: Log, server_state: ServerState) -> None:
+        super().__init__(Runs(config, log, server_state), Scripts())
         self._log = log
-        self._stats = stats
-        self.runs = Runs(config, log, guards, stats)
-        self.scripts = Scripts()
         self._for_scripts: Interpreter | None = None
         self._for_functions: Interpreter | None = None
-        self.loaded: FunctionLibraries | None = None
         self.debugger = Debugger(self.runs, log, _debugged_interpreter)
-        self._seen: dict[tuple[Command, ScriptFlag | None], Command] = {}
-
-    def connect(self, deps: ScriptDeps) -> None:
-        self.runs.connect(deps)
-        deps.calls.connect(self.runs, self, self.debugger.wanted, COLLECT_BYTES, Script, Interpreter)
+        self.debugged = self.debugger.wanted
 
     def _new_interpreter(self) -> Interpreter:
         """Raises CommandError."""
-        return Interpreter(self.runs, self.runs.deps.calls, sha1hex, _knows_flags)
+        return Interpreter(self.runs, self.runs, sha1hex, _knows_flags)
 
     @property
     def _interpreter(self) -> Interpreter:
@@ -87,64 +69,12 @@ class Scripting:
 
     # Scripts
 
-    def eval(self, session: Session, argv: list[bytes], read_only: bool) -> bytes:
-        """EVAL: the reply. Raises CommandError."""
-        key_count = _FEW_KEYS.get(argv[2])
-        if key_count is None or key_count > len(argv) - 3:
-            key_count = _key_count(argv)
-        if session.id in self.debugger.wanted:
-            return self.debugger.begin(session, argv, key_count, read_only)
+    def compile(self, given: bytes, by_name: bool) -> Script:
+        """The script with this text or name, compiled. Raises CommandError."""
         try:
-            script = self.scripts.of_text(argv[1], self._interpreter)
+            return (self.scripts.of_name if by_name else self.scripts.of_text)(given, self._interpreter)
         except ScriptMemoryError:
             raise CommandError(NO_MEMORY) from None
-        return self._run_script(session, argv, script, key_count, read_only)
-
-    def evalsha(self, session: Session, argv: list[bytes], read_only: bool) -> bytes:
-        """EVALSHA: the reply. Raises CommandError."""
-        key_count = _FEW_KEYS.get(argv[2])
-        if key_count is None or key_count > len(argv) - 3:
-            key_count = _key_count(argv)
-        if session.id in self.debugger.wanted:
-            raise CommandError(b"ERR Please use EVAL instead of EVALSHA for debugging")
-        try:
-            script = self.scripts.of_name(argv[1], self._interpreter)
-        except ScriptMemoryError:
-            raise CommandError(NO_MEMORY) from None
-        return self._run_script(session, argv, script, key_count, read_only)
-
-    def _run_script(
-        self, session: Session, argv: list[bytes], script: Script, key_count: int, read_only: bool
-    ) -> bytes:
-        interpreter = script.interpreter
-        assert interpreter is not None, "it is compiled"
-        runs = self.runs
-        run = Run(session, argv, script.name, script.flags, is_function=False)
-        runs.check(run, read_only)
-        for_resp3 = session.call.reply is RESP3
-        put = runs.begin(run, key_count)
-        try:
-            reply = interpreter.run_script(script.name, for_resp3, key_count, argv[3:])
-        except ScriptMemoryError:
-            raise CommandError(NO_MEMORY) from None
-        finally:
-            runs.end(run, put)
-        self.scripts.used(script)
-        return self._answer(interpreter, reply)
-
-    def _answer(self, interpreter: Interpreter, result: Reply) -> bytes:
-        if interpreter.memory_bytes > COLLECT_BYTES:
-            interpreter.collect()
-        reply, is_counted = result
-        if reply[0] == _ERROR and not is_counted:
-            self._stats.count_error(reply[1:-2])
-        return reply
-
-    def out_of_memory(self, interpreter: Interpreter) -> bytes:
-        """The reply of a script that has used up the memory of its interpreter."""
-        interpreter.broken = True
-        interpreter.raise_kept()
-        return error(NO_MEMORY)
 
     def load_script(self, text: bytes) -> bytes:
         """SCRIPT LOAD: returns the script's SHA-1. Raises CommandError."""
@@ -159,64 +89,7 @@ class Scripting:
             self._for_scripts.close()
             self._for_scripts = None
 
-    # How the gates see a script
-
-    def as_seen(self, command: Command, argv: list[bytes]) -> Command:
-        """The command that runs a script, with its flags adjusted to those that the script declares.
-
-        They replace the command's flags for writing, memory and stale data. A script without flags may or may
-        not write: a node that serves only reads admits it and refuses its writes one by one.
-        """
-        flags = self._declared_flags(command, argv)
-        seen = self._seen.get((command, flags))
-        if seen is None:
-            seen = self._seen[command, flags] = Command(command.spec, command.run)
-            seen.flags = _flags_seen(command.flags, flags)
-            seen.is_write = bool(seen.flags & Flag.WRITE)
-        return seen
-
-    def _declared_flags(self, command: Command, argv: list[bytes]) -> ScriptFlag | None:
-        """None if the script declares no flags or does not exist; the handler reports the latter."""
-        name = command.name
-        if name.startswith(b"FCALL"):
-            function = self.libraries.functions.get(argv[1].lower()) if self.loaded is not None else None
-            return None if function is None else function.flags
-        if name.startswith(b"EVALSHA"):
-            script = self.scripts.by_name.get(argv[1].lower())
-            return None if script is None else script.flags
-        try:
-            return shebang(argv[1])[0]
-        except CommandError:
-            return None
-
     # Functions
-
-    def fcall(self, session: Session, argv: list[bytes], read_only: bool) -> bytes:
-        """FCALL: the reply. Raises CommandError."""
-        function = self.libraries.functions.get(argv[1].lower())
-        if function is None:
-            raise CommandError(b"ERR Function not found")
-        key_count = _key_count(argv, b"ERR Bad number of keys provided")
-        return self._run_function(session, argv, function, key_count, read_only)
-
-    def _run_function(
-        self, session: Session, argv: list[bytes], function: Function, key_count: int, read_only: bool
-    ) -> bytes:
-        interpreter = self._for_functions
-        assert interpreter is not None, "the function is in it"
-        run = Run(session, argv, function.name, function.flags, is_function=True)
-        self.runs.check(run, read_only)
-        for_resp3 = session.call.reply is RESP3
-        put = self.runs.begin(run, key_count)
-        try:
-            reply = interpreter.run_function(
-                function.library.number, function.name, for_resp3, key_count, argv[3:]
-            )
-        except ScriptMemoryError:
-            raise CommandError(NO_MEMORY) from None
-        finally:
-            self.runs.end(run, put)
-        return self._answer(interpreter, reply)
 
     def load_library(self, text: bytes, replace: bool, obeys: bool) -> bytes:
         """FUNCTION LOAD: returns the library's name. `obeys`: sent by a primary, so there is no time limit.
@@ -341,27 +214,6 @@ def _memory_fields(
         ("used_memory_scripts", scripts_bytes + texts_bytes),
         ("used_memory_scripts_human", human(scripts_bytes + texts_bytes)),
     ]
-
-
-def _flags_seen(flags: int, declared: ScriptFlag | None) -> int:
-    if declared is None:
-        return flags | Flag.READONLY
-    flags &= ~(Flag.WRITE | Flag.MAY_REPLICATE | Flag.DENYOOM | Flag.STALE)
-    if not declared & (ScriptFlag.ALLOW_OOM | ScriptFlag.NO_WRITES):
-        flags |= Flag.DENYOOM
-    if declared & ScriptFlag.ALLOW_STALE:
-        flags |= Flag.STALE
-    return flags | (Flag.READONLY if declared & ScriptFlag.NO_WRITES else Flag.WRITE)
-
-
-def _key_count(argv: list[bytes], not_a_number: bytes = b"") -> int:
-    """Raises CommandError."""
-    key_count = integer(argv[2], not_a_number or NOT_INTEGER)
-    if key_count > len(argv) - 3:
-        raise CommandError(b"ERR Number of keys can't be greater than number of args")
-    if key_count < 0:
-        raise CommandError(b"ERR Number of keys can't be negative")
-    return key_count
 
 
 def _texts_of(payload: bytes) -> list[bytes]:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator
 import hiredis
 
 from node.base.integers import parse_integer
-from node.scripting.runs import Runs
+from node.scripting.supervision import Runs
 
 RUNNING_MAX_S = 5.0  # without a stop
 LINES_MAX = 10_000  # buffered until the next stop

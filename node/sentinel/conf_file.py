@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from random import Random
 
 from gossip.sentinel.conf import ConfError, Outside, read, written
-from node.base.tokens import quote
+from node.base.quoting import quote
 from node.config.config import Config
 from node.config.file import ConfigFileError, Line
 from node.config.rewrite import read_text, replace_file

@@ -1,4 +1,5 @@
-"""A sentinel's outgoing connection on the reactor: sends requests, passes replies to callbacks, never blocks.
+"""A sentinel's outgoing connection on the event loop: sends requests, passes replies to callbacks, never
+blocks.
 
 A trio task costs as much as ten pings, and a sentinel with a hundred primaries sends hundreds a second.
 """
@@ -28,7 +29,7 @@ OnReply = Callable[[Any], None]
 
 
 class Poller(Protocol):
-    """What connections need of the reactor."""
+    """What connections need of the event loop."""
 
     def add(self, fd: int, source: Any) -> None: ...
     def modify(self, fd: int, mask: int) -> None: ...
@@ -113,7 +114,7 @@ class Connection:
             self._socket = None
             self._awaited.clear()
 
-    # The reactor's side
+    # The event loop's side
 
     def readable(self) -> None:
         if not self._is_connected:

@@ -119,7 +119,7 @@ class Sentinels:
             self._nursery = None
 
     def stop(self) -> None:
-        """Saves pending changes, and closes all links while the reactor can still unregister them."""
+        """Saves pending changes, and closes all links while the event loop can still unregister them."""
         self._save_news()
         self._nursery = None
         for link in self._links.values():

@@ -7,7 +7,7 @@ An unexpected exception is caught as close to its origin as possible, because li
 - in code that only observes a command (MONITOR, the slow log, notifications): the command completes, and its
   client is then closed;
 - in a timer or task that works for blocked clients: `Clients.abort`;
-- anywhere else between a client's socket and its replies: the reactor closes the connection at once.
+- anywhere else between a client's socket and its replies: the event loop closes the connection at once.
 
 A handler that failed may have changed keys, and replaying its request would not repeat just those changes. So
 the keys are propagated as they are now, each as a RESTORE or a DEL.
@@ -20,27 +20,23 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from node.client.pushes import Pushes
-from node.client.registry import INTERNAL_ERROR, Clients
-from node.compiled.serving import being_served
+from node.client.client import Client
+from node.client.registry import Clients
+from node.client.table import INTERNAL_ERROR
+from node.dispatch.dispatcher import Dispatcher
+from node.dispatch.propagation import PropagationLog
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import EventClass
+from node.net.listen import Listener
+from node.net.loop import EventLoop, Source
+from node.net.tcp_ports import Handshake
 from node.observe.internal_errors import InternalErrors
 from node.rdb.value import dump_payload
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import Flag
-from node.net.connection import Connection
-from node.net.listen import Listener
-from node.dispatch.propagation import After
-from node.net.reactor import Reactor, Source
-from node.net.tcp_ports import Handshake
-from node.client.call import Call
-from node.client.session import Session
 
 if TYPE_CHECKING:
     from sys import UnraisableHookArgs
-
-    from node.compiled.plane import Plane
 
 _RELOADS = ([b"DEBUG", b"RELOAD"], [b"DEBUG", b"LOADAOF"])
 
@@ -52,63 +48,56 @@ class Containment:
         self,
         errors: InternalErrors,
         clients: Clients,
-        pushes: Pushes,
-        after: After,
-        reactor: Reactor,
-        plane: Plane,
+        propagation: PropagationLog,
+        dispatcher: Dispatcher,
+        loop: EventLoop,
     ) -> None:
         self._errors = errors
         self._clients = clients
-        self._pushes = pushes
-        self._after = after
-        self._reactor = reactor
-        self._plane = plane
+        self._propagation = propagation
+        self._dispatcher = dispatcher
+        self._loop = loop
 
-    def handler_failed(
-        self, error: Exception, session: Session, command: Command, argv: list[bytes]
-    ) -> bytes:
-        """Applies the command's changes, and returns its reply.
+    def handler_failed(self, error: Exception, client: Client, command: Command, argv: list[bytes]) -> bytes:
+        """Applies the command's changes, and returns the text of its error.
 
         In a transaction or script, raises `error` instead. That ends the unit, whose own failure is reported.
         """
-        self._salvage(error, session, command, argv)
-        if session.deny_blocking:
+        self._salvage(error, client, command, argv)
+        if client.in_unit:
             raise error
-        self._clients.abort(error, [session])
-        return INTERNAL_ERROR
+        self._clients.abort(error, [client])
+        return INTERNAL_ERROR[1:-2]
 
-    def retry_failed(self, error: Exception, session: Session, argv: list[bytes]) -> None:
+    def retry_failed(self, error: Exception, client: Client, command: Command, argv: list[bytes]) -> None:
         """A blocked command was being retried. Afterwards its client is no longer blocked."""
-        if session.last_command is None:
-            raise error
-        self._salvage(error, session, session.last_command, argv)
-        self._pushes.behind.clear()
-        self._clients.abort(error, [session])
+        self._salvage(error, client, command, argv)
+        self._clients.abort(error, [client])
 
-    def _salvage(self, error: Exception, session: Session, command: Command, argv: list[bytes]) -> None:
+    def _salvage(self, error: Exception, client: Client, command: Command, argv: list[bytes]) -> None:
         """Propagates whatever a failed command may have changed, or stops the node."""
-        if session.from_primary:
+        if client.from_primary:
             self._errors.stop(error, "while applying the primary's stream or the append-only file")
         if (command.is_write and not command.has_keys) or [word.upper() for word in argv[:2]] in _RELOADS:
             self._errors.stop(error, f"in {command.name.decode()}, which may have changed any data")
         if command.is_write:
             with suppress(ValueError):  # the arguments name no keys, so the handler has changed none
                 for position, _ in command.keys_of(argv):
-                    session.call.changed(EventClass.GENERIC, b"", argv[position])
-        self._apply_by_value(session)
+                    client.changed(EventClass.GENERIC, b"", argv[position])
+        self._apply_by_value(client)
 
-    def observer_failed(self, error: BaseException) -> None:
+    def observer_failed(self, error: BaseException, client: Client | None) -> None:
         """The running command is not affected, and continues."""
-        self._clients.abort(error, [self._pushes.current or being_served(self._plane)[0]])
+        self._clients.abort(error, [client])
 
     def propagation_failed(self, error: Exception) -> None:
         self._errors.stop(error, "while propagating changes")
 
-    def source_failed(self, error: Exception, source: Source) -> None:
-        """The reactor was serving `source`; all code that ran for it has been unwound."""
+    def source_failed(self, error: Exception, source: Source | Client) -> None:
+        """The event loop was serving `source`; all code that ran for it has been unwound."""
         if isinstance(source, Handshake):  # its connection may have replaced it
-            source = self._reactor.sources.get(source.socket.fileno(), source)
-        if isinstance(source, Connection):
+            source = self._loop.source(source.socket.fileno()) or source
+        if isinstance(source, Client):
             self._connection_failed(error, source)
         elif isinstance(source, Handshake):
             self._errors.report(error)
@@ -120,29 +109,24 @@ class Containment:
         else:
             raise error
 
-    def _connection_failed(self, error: Exception, connection: Connection) -> None:
-        session, after, pushes = connection.session, self._after, self._pushes
-        if after.in_unit and not self._reactor.is_pumping:
+    def _connection_failed(self, error: Exception, client: Client) -> None:
+        if self._propagation.depth and not self._loop.is_pumping:
             self.propagation_failed(error)
-        self._errors.report(error, session)
-        pushes.current = None
-        pushes.held.clear()
-        self._apply_by_value(session)
-        connection.fail("internal error")
+        self._errors.report(error, client)
+        self._apply_by_value(client)
+        client.close("internal error")
 
-    def _apply_by_value(self, session: Session) -> None:
+    def _apply_by_value(self, client: Client) -> None:
         """Applies the log of changes, and propagates each of its keys with its current value."""
-        call, after, changes = session.call, self._after, self._after.changes
-        if not changes.log:
+        changes = client.changes
+        if not changes:
             return
         try:
             changed = dict.fromkeys((index, key) for _, _, key, index in changes.log if changes.sinks)
-            changes.rewritten = [(index, _recreating(call, index, key)) for index, key in changed]
+            changes.rewritten = [(index, _recreating(client, index, key)) for index, key in changed]
         except Exception as failed:  # noqa: BLE001  the changes must not be skipped, whatever the cause
             self.propagation_failed(failed)
-        after.apply_waited(session, [])
-        if not after.in_unit:
-            after.serve_waiting()
+        self._dispatcher.apply_changes(client)
 
     def unraisable(self, event: UnraisableHookArgs) -> None:
         """For `sys.unraisablehook`: compiled code has abandoned a function that cannot raise, and goes on.
@@ -150,24 +134,19 @@ class Containment:
         In the engine, that may have skipped a step of a write that is propagated in full.
         """
         error = event.exc_value or event.exc_type()
-        session, command = self._current()
+        client, command = self._dispatcher.current()
         is_read = command is not None and command.flags & Flag.READONLY
         if isinstance(error, MemoryError):  # nothing can be raised from here
             error = RuntimeError(f"out of memory in {event.object!r}")
         if isinstance(event.object, str) and event.object.startswith("node.engine.") and not is_read:
             self._errors.stop(error, f"in {event.object}, which may have left a change incomplete")
-        self._clients.abort(error, [session])
-
-    def _current(self) -> tuple[Session | None, Command | None]:
-        """The client that is being served, and its command."""
-        session = self._pushes.waiter or self._pushes.current
-        return being_served(self._plane) if session is None else (session, session.last_command)
+        self._clients.abort(error, [client])
 
 
-def _recreating(call: Call, index: int, key: bytes) -> list[bytes]:
+def _recreating(client: Client, index: int, key: bytes) -> list[bytes]:
     """The command that gives `key` of database `index` its current value and expiry, or removes it."""
-    database = call.databases[index]
-    value = database.peek(key, key_slot(key), call.now_ms)
+    database = client.databases[index]
+    value = database.peek(key, key_slot(key), client.now_ms)
     if value is None:
         return [b"DEL", key]
     return [

@@ -6,7 +6,7 @@ keys that expire in quick succession are batched for 50 ms. So an idle server re
 its deadline.
 
 Everything else runs ten times a second while the node is active, and once a second while it is idle. Waking
-a task costs more than most rounds, so the reactor runs them while clients keep it busy (`keep_up`).
+a task costs more than most rounds, so the event loop runs them while clients keep it busy (`keep_up`).
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ EFFORT_SLICE_S = 0.0005  # what each further step of active-expire-effort adds
 EXPIRE_BATCH = 32
 EXPIRE_PAUSE_MS = 4
 EXPIRE_GATHER_MS = 50
-EARLY = 0.25  # the reactor may run a round early by this fraction of the period
+EARLY = 0.25  # the event loop may run a round early by this fraction of the period
 
 
 class Cron:

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import trio
 
+from node.client.client import Client
 from node.resp.stream import ConnectionLost
-from node.client.session import Session
 
 AHEAD_BYTES = 1 << 20  # a sender waits while more than this is unsent
 
@@ -15,18 +15,17 @@ AHEAD_BYTES = 1 << 20  # a sender waits while more than this is unsent
 class Channel:
     """Receives all further requests of the client. `settle` flushes the queued output."""
 
-    def __init__(self, session: Session, settle: Callable[[], None]) -> None:
-        self._session: Session | None = session
+    def __init__(self, client: Client, settle: Callable[[], None]) -> None:
+        self._client: Client | None = client
         self._settle = settle
-        self._peer = session.address.decode("latin-1")
+        self._peer = client.address.decode("latin-1")
         self._heard: list[list[bytes]] = []
         self._changed = trio.Event()
-        session.taken = self._take
-        session.moves_slots = True
-        session.update_guard()
+        client.intercept = self._take
+        client.moves_slots = True
 
-    def is_of(self, session: Session) -> bool:
-        return self._session is session
+    def is_of(self, client: Client) -> bool:
+        return self._client is client
 
     def _take(self, words: list[bytes]) -> bool:
         self._heard.append(words)
@@ -37,11 +36,11 @@ class Channel:
         self._changed.set()
         self._changed = trio.Event()
 
-    def _open(self) -> Session:
+    def _open(self) -> Client:
         """Raises ConnectionLost."""
-        if self._session is None:
+        if self._client is None:
             raise ConnectionLost(self._peer, "closed the connection")
-        return self._session
+        return self._client
 
     async def hear(self) -> list[list[bytes]]:
         """Waits for requests and returns all that arrived since the last call. Raises ConnectionLost."""
@@ -55,27 +54,27 @@ class Channel:
         """Raises ConnectionLost if the connection was gone before. A target may close it as soon as it has
         read the snapshot's end, which is no failure.
         """
-        transport = self._open().transport
+        transport = self._open()
         transport.send(data)
         self._settle()
         await trio.lowlevel.checkpoint()
-        while self._session is not None and transport.output_bytes() > AHEAD_BYTES:
+        while self._client is not None and transport.output_bytes() > AHEAD_BYTES:
             changed = self._changed
             transport.when_sent(self._wake)
             await changed.wait()
 
     def lost(self) -> None:
         """The connection is gone."""
-        self._session = None
+        self._client = None
         self._wake()
 
     def cut(self) -> None:
         """Ends the connection at once."""
-        if self._session is not None:
-            self._session.transport.close(after_output=False)
+        if self._client is not None:
+            self._client.close()
 
     async def aclose(self) -> None:
         """Closes the connection once the pending output is sent."""
-        if self._session is not None:
-            self._session.transport.close(after_output=True)
+        if self._client is not None:
+            self._client.close_after_reply()
             self._settle()

@@ -21,7 +21,7 @@ Lifted = list[tuple[Database, Partition]]
 
 
 class SlotCleanup:
-    """`propagate` comes from server/propagation.py; `wanted` is set when there is work."""
+    """`propagate` comes from node.dispatch.propagation; `wanted` is set when there is work."""
 
     def __init__(self, databases: list[Database], propagate: Callable[[int, list[bytes]], None]) -> None:
         self._databases = databases

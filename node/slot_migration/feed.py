@@ -1,8 +1,8 @@
 """Filters the changes to migrating slots out of everything that is propagated to replicas.
 
-The feed is a sink of server/propagation.py only while a migration runs. A command belongs to the slot of its
-first key (all its keys share one slot). MULTI and EXEC are left out: an import becomes visible all at once,
-and a hand-over never splits a transaction, whose commands run in one turn.
+The feed is a sink of node.dispatch.propagation only while a migration runs. A command belongs to the slot of
+its first key (all its keys share one slot). MULTI and EXEC are left out: an import becomes visible all at
+once, and a hand-over never splits a transaction, whose commands run in one turn.
 
 A Redis target skips a command that it lacks, such as a module's, and takes the slots all the same. So its
 commands are known here, and any other command ends the migration.
@@ -14,15 +14,16 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip.slots import SlotSet
-from node.slot_migration.runs import by_taker
 from node.engine.crc16 import key_slot
+from node.keyspace.changes import Sink
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry
-from node.registry.registry import Command, Table
+from node.registry.command import Command
+from node.registry.registry import Table
+from node.slot_migration.runs import by_taker
 from node.slot_migration.snapshot import encode, select
 
 Take = Callable[[bytes], None]
-Sink = Callable[[int, list[bytes]], None]
 
 
 class Known(NamedTuple):
@@ -50,7 +51,7 @@ class Taker:
 
 
 class Feed:
-    """`sinks` is the list from server/propagation.py; `table` returns the command table."""
+    """`sinks` is the list from node.dispatch.propagation; `table` returns the command table."""
 
     def __init__(self, sinks: list[Sink], table: Callable[[], Table]) -> None:
         self._sinks = sinks
@@ -65,9 +66,9 @@ class Feed:
         taker = Taker(take, reader is not FieldExpiry.REDIS, known)
         for slot in slots:
             self._takers[slot] = taker
-        if self.tell not in self._sinks:
-            self._sinks.append(self.tell)
-            self._unchecked = dict(self._table().fast_all)
+        if self.take not in self._sinks:
+            self._sinks.append(self.take)
+            self._unchecked = dict(self._table().of_one_key)
         if known is not None:
             self._unchecked = {name: c for name, c in self._unchecked.items() if name.upper() in known.names}
 
@@ -79,26 +80,24 @@ class Feed:
         """Stops being a sink if no migration runs. Call it outside any command: the sink after this one would
         miss a command that is being propagated.
         """
-        if not self._takers and self.tell in self._sinks:
-            self._sinks.remove(self.tell)
+        if not self._takers and self.take in self._sinks:
+            self._sinks.remove(self.take)
 
-    def tell_encoded(self, db_index: int, data: bytes) -> None:
-        """Like `tell`, for consecutive commands that the compiled data plane has already encoded."""
+    def take(self, db_index: int, data: bytes) -> None:
+        """The sink."""
         for taker, told in by_taker(data, self._unchecked, self._takers):
             if taker is None:
-                self.tell(db_index, told)
+                self._take_one(db_index, told)
             else:
                 taker.select(db_index)
                 taker.take(encoded_for_older(told) if taker.is_older else told)
 
-    def tell(self, db_index: int, words: list[bytes]) -> None:
+    def _take_one(self, db_index: int, words: list[bytes]) -> None:
         table = self._table()
-        if words[0] in table.fast_all and len(words) > 1:
+        if words[0] in table.of_one_key and len(words) > 1:
             slot = key_slot(words[1])
         else:
-            command = table.lookup_declared(words[0])
-            if command is not None and command.subcommands is not None and len(words) > 1:
-                command = command.subcommands.get(words[1].upper())
+            command = table.resolve(words, declared=True)
             if command is None or not command.has_keys:
                 return
             try:

@@ -12,8 +12,8 @@ Watcher = Callable[[list[Change]], None]
 class Flushes:
     """Passes the changes of flush commands, and only those, to its `watchers`.
 
-    It joins `all_watchers` (from server/propagation.py) only for that one command, because every write takes
-    the Python path while that list has an entry.
+    It joins `all_watchers` (from node.dispatch.effects) only for that one command, because every change
+    is signalled while that list has an entry.
     """
 
     def __init__(self, all_watchers: list[Watcher]) -> None:

@@ -3,7 +3,7 @@
     WAIT_ACK → RECEIVING → WAITING_FOR_PAUSED ⇄ FAILOVER_REQUESTED → GRANTED → SUCCESS
     any of them → CLEANING_UP → FAILED
 
-The link is a client connection. After ESTABLISH, each request on it comes here (`Session.taken`). The
+The link is a client connection. After ESTABLISH, each request on it comes here (`Client.intercept`). The
 source's commands are applied to separate databases (`node.slot_migration.staging`). They are propagated to
 replicas and the AOF between ESTABLISH and FINISH, which marks them as not yet visible.
 
@@ -25,11 +25,11 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from node.base.integers import parse_integer
-from node.slot_migration.runs import encoded_bytes
+from node.client.client import Client
 from node.observe.stats import Stats
-from node.client.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
+from node.slot_migration.runs import encoded_bytes
 from node.slot_migration.staging import Staging, StagingError
 
 DELETE_BATCH = 128
@@ -55,10 +55,10 @@ class Surroundings(Protocol):
 class Import:
     """One import on the node that gets the slots. `heard_ms` is the time of the source's last message."""
 
-    def __init__(self, job: Job, staging: Staging, session: Session, node: Surroundings) -> None:
+    def __init__(self, job: Job, staging: Staging, client: Client, node: Surroundings) -> None:
         self.job = job
         self.staging = staging
-        self._session: Session | None = session
+        self._client: Client | None = client
         self._node = node
         self._peer_is_ours = False
         self._round = b""
@@ -66,13 +66,12 @@ class Import:
         self._waits = 0  # numbers the waits for replicas: only the latest one counts
         self._unmeasured_bytes = MEASURE_EVERY_BYTES  # received since memory was last measured
         self.heard_ms = node.now_ms()
-        session.taken, session.taken_together = self.take, self.take_ordinary
-        session.moves_slots = True
-        session.transport.trust()
-        session.update_guard()
+        client.intercept, client.intercept_many = self.take, self.take_ordinary
+        client.moves_slots = True
+        client.trust()
 
-    def is_of(self, session: Session) -> bool:
-        return self._session is session
+    def is_of(self, client: Client) -> bool:
+        return self._client is client
 
     @property
     def has_data(self) -> bool:
@@ -80,7 +79,7 @@ class Import:
         return not self.job.ended and bool(self.staging.count or self._unapplied_bytes() > MESSAGE_BYTES)
 
     def _unapplied_bytes(self) -> int:
-        return 0 if self._session is None else self._session.transport.pending_bytes()
+        return 0 if self._client is None else self._client.pending_bytes()
 
     def _is_out_of_memory(self) -> bool:
         if self._unmeasured_bytes < MEASURE_EVERY_BYTES:
@@ -113,10 +112,10 @@ class Import:
 
     def take_ordinary(self, requests: list[list[bytes]]) -> int:
         """Applies the leading requests that are ordinary changes; returns how many."""
-        if self._session is None or self.job.state not in _WITH_DATA or self._is_out_of_memory():
+        if self._client is None or self.job.state not in _WITH_DATA or self._is_out_of_memory():
             return 0
         self.heard_ms = self._node.now_ms()
-        done = self.staging.apply_ordinary(self._session, requests)
+        done = self.staging.apply_ordinary(self._client, requests)
         self._count(encoded_bytes(requests[:done]))
         return done
 
@@ -124,13 +123,13 @@ class Import:
         if self.job.state not in _WITH_DATA:
             self.fail("The source sent data too early")
             return
-        session = self._session
-        assert session is not None
+        client = self._client
+        assert client is not None
         if self._is_out_of_memory():
             self.fail(OUT_OF_MEMORY)
             return
         try:
-            self.staging.apply(session, argv)
+            self.staging.apply(client, argv)
         except StagingError as wrong:
             self.fail(f"Failed to process a command from the source: {wrong}")
 
@@ -168,8 +167,8 @@ class Import:
             self._say(b"ACK", rest[0])
 
     def _say(self, *words: bytes) -> None:
-        if self._session is not None:
-            self._session.transport.send(protocol.message(*words))
+        if self._client is not None:
+            self._client.send(protocol.message(*words))
 
     def tick(self, silence_max_ms: int) -> None:
         """Called each second."""
@@ -182,12 +181,12 @@ class Import:
 
     def cut_off(self) -> None:
         """Breaks the link to the source."""
-        if self._session is not None:
-            self._session.transport.close(after_output=False)
+        if self._client is not None:
+            self._client.close()
 
     def link_lost(self) -> None:
         """The connection is gone."""
-        self._session = None
+        self._client = None
         self.fail(
             "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more"
             " information."
@@ -242,10 +241,10 @@ class Import:
 
     def close(self) -> None:
         """Ends the link."""
-        session, self._session = self._session, None
-        if session is not None:
-            session.taken = session.taken_together = None
-            session.transport.close(after_output=False)
+        client, self._client = self._client, None
+        if client is not None:
+            client.intercept = client.intercept_many = None
+            client.close()
 
 
 def deletions(staging: Staging) -> Iterator[tuple[int, list[bytes]]]:

@@ -23,10 +23,10 @@ from typing import Protocol
 
 import trio
 
+from node.client.client import Client
 from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
-from node.client.session import Session
 from node.slot_migration import importing, protocol
 from node.slot_migration.export import CONNECT_TIMEOUT_S, Failed, send_in_time
 from node.slot_migration.importing import Import
@@ -55,10 +55,10 @@ class Surroundings(importing.Surroundings, Protocol):
 
 
 class Pull(Import):
-    """One import that this node starts. `session` represents the source, and has no connection."""
+    """One import that this node starts. `client` represents the source, and has no connection."""
 
-    def __init__(self, job: Job, staging: Staging, session: Session, node: Surroundings) -> None:
-        super().__init__(job, staging, session, node)
+    def __init__(self, job: Job, staging: Staging, client: Client, node: Surroundings) -> None:
+        super().__init__(job, staging, client, node)
         self._host = node
         self._scope = trio.CancelScope()
         self._streams: list[BufferedStream] = []
@@ -185,8 +185,8 @@ class Pull(Import):
         self.job.move(State.WAITING_FOR_PAUSED)
 
     async def _apply_all(self, data: bytes) -> None:
-        if self._session is not None:
-            self._session.call.now_ms = self.job.clock()
+        if self._client is not None:
+            self._client.now_ms = self.job.clock()
         requests = self._parser.feed(data)
         for at, request in enumerate(requests):
             self.take(request)
@@ -275,7 +275,7 @@ class Pull(Import):
             stream.cut()
 
     def close(self) -> None:
-        self._session = None
+        self._client = None
         self._changes.clear()
         self._changes_bytes = 0
         self._parser = RequestParser()

@@ -9,6 +9,6 @@ def run_ordinary(
     requests: list[list[bytes]],
     of_one_key: dict[bytes, Any],
     served: bytearray,
-    call: Any,
+    client: Any,
     propagate: Callable[[int, list[bytes]], None],
 ) -> int: ...

@@ -4,24 +4,15 @@
 All other cases are left to `node.slot_migration`.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
 
-from node.compiled.reading cimport header
-from node.engine.command cimport Whole, rewritten_in, run_args
+from node.engine.command cimport EngineHandler, rewritten_in, run_args
 from node.engine.crc16 cimport slot_of
 from node.engine.request cimport NOT_REWRITTEN, Request
+from node.resp.request cimport parse_encoded
 
-
-cdef list _args(const char* text, size_t here, size_t end):
-    cdef int64_t count, size, _
-    cdef list words = []
-    header(text, &here, end, &count)
-    for _ in range(count):
-        header(text, &here, end, &size)
-        words.append(PyBytes_FromStringAndSize(text + here, size))
-        here += size + 2
-    return words
+cdef Request _command = Request()
 
 
 def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not None):
@@ -32,26 +23,25 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
     """
     cdef const char* text = PyBytes_AS_STRING(encoded)
     cdef size_t here = 0, end = PyBytes_GET_SIZE(encoded), start, run_start = 0
-    cdef int64_t count, size, arg
+    cdef size_t length
     cdef list found = []
     cdef bint has_one_key = False
     running = None
     while here < end:
         start, taker = here, None
-        header(text, &here, end, &count)
-        for arg in range(count):
-            header(text, &here, end, &size)
-            if arg == 0:
-                has_one_key = count > 1 and text[here:here + size] in of_one_key
-            elif arg == 1 and has_one_key:
-                taker = takers.get(slot_of(text + here, size))
-            here += size + 2
+        length = end - here
+        parse_encoded(_command, text + here, &length)
+        here += length
+        has_one_key = _command.argc > 1 and _command.argv[0][:_command.sizes[0]] in of_one_key
+        if has_one_key:
+            taker = takers.get(slot_of(_command.argv[1], _command.sizes[1]))
         if taker is not running:
             if running is not None:
                 found.append((running, encoded[run_start:start]))
             running, run_start = taker, start
         if not has_one_key:
-            found.append((None, _args(text, start, end)))
+            found.append((None, _command.arguments()))
+    _command.end_args()
     if running is not None:
         found.append((running, encoded[run_start:]))
     return found
@@ -77,8 +67,8 @@ cdef inline size_t _head_bytes(size_t number) noexcept:
     return size
 
 
-def run_ordinary(list requests not None, dict of_one_key not None, bytearray served not None, call, propagate):
-    """Runs requests in the database of `call`; returns how many ran.
+def run_ordinary(list requests not None, dict of_one_key not None, bytearray served not None, client, propagate):
+    """Runs requests in the database of `client`; returns how many ran.
 
     Stops at the first request that is not an engine command, is for a slot that is not `served`, or fails.
     That request changes nothing.
@@ -86,15 +76,15 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
     cdef Request request
     cdef list argv
     cdef bytes key
-    cdef int done = 0, index = call.db.index, arity = 0
+    cdef int done = 0, index = client.db.index, arity = 0
     cdef int64_t change_count = 0
-    cdef Whole handler = None
+    cdef EngineHandler handler = None
     name = None
     for argv in requests:
         if argv[0] != name:
             name = argv[0]
             command = of_one_key.get(name)
-            if command is None or not command.has_one_key or type(command.run) is not Whole:
+            if command is None or not command.has_one_key or type(command.run) is not EngineHandler:
                 break
             handler, arity = command.run, command.arity
         if len(argv) != arity if arity > 0 else len(argv) < -arity:
@@ -102,7 +92,7 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
         key = argv[1]
         if not served[slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))]:
             break
-        request = run_args(handler, call, argv, False)
+        request = run_args(handler, client, argv)
         if request.error.size:
             break
         request.forget_reply()
@@ -111,5 +101,5 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
         if request.change_count and request.is_followed:
             for db_index, words in [(index, argv)] if request.rewritten_count == NOT_REWRITTEN else rewritten_in(request, index):
                 propagate(db_index, words)
-    call.changes.total += change_count
+    client.changes.total += change_count
     return done

@@ -18,9 +18,10 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.observe.info import Sources
-from node.registry.registry import Command
-from node.client.session import Block, Session
+from node.registry.command import Command
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.old_keys import OldKeys
@@ -95,18 +96,18 @@ class Migrations:
         """Whether a slot is changing hands right now, so that its keys must not change."""
         return self._slot_gate.is_on
 
-    def gate(self, session: Session, command: Command, argv: list[bytes]) -> Block | None:
+    def gate(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
         """Blocks requests for slots whose owner is about to change."""
-        return self._slot_gate.check(session, command, argv)
+        return self._slot_gate.check(client, command, argv)
 
-    def establish(self, session: Session, words: list[bytes]) -> None:
+    def establish(self, client: Client, words: list[bytes]) -> None:
         """A source wants to send slots. Raises CommandError, also while imports from before the last restart
         are still unresolved.
         """
         self.tracking.settle_open()
         if self.tracking.is_staging:
             raise CommandError(b"TRYAGAIN Imports from before the restart are still being resolved")
-        self.target.establish(session, words)
+        self.target.establish(client, words)
 
     def refuse_if_moving(self, slot: int) -> None:
         """Raises CommandError if the slot is in an atomic migration: a slot moves in one way at a time."""

@@ -2,39 +2,33 @@
 
 At first only writes wait, so that the remaining changes can be sent. Once the target may have taken over,
 reads wait too, since it may have changed the data. A keyless request that may write (a script) also waits.
-Other requests pay nothing: only these slots leave the dispatcher's fast path (`Slots`), and without a
-hand-over in progress the gate just checks an empty table.
+Only requests for these slots are checked (`ServerState.hold_slot`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
 
 from gossip.slots import SlotSet
+from node.base.state import ServerState
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import POSTPONED
-from node.registry.registry import Command
+from node.engine.crc16 import key_slot
+from node.registry.command import Command
 from node.registry.spec import Flag
-from node.client.session import Block, Session
 
 _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
-
-
-class Slots(Protocol):
-    """Keeps requests for a slot off the fast path."""
-
-    def hold(self, slot: int) -> None: ...
-    def free(self, slot: int) -> None: ...
 
 
 class SlotGate:
     """The slots that are held; `end_block` comes from node.client.registry."""
 
-    def __init__(self, slots: Slots, end_block: Callable[[Session], None]) -> None:
-        self._slots = slots
+    def __init__(self, server_state: ServerState, end_block: Callable[[Client], None]) -> None:
+        self._server_state = server_state
         self._end_block = end_block
         self._held: dict[int, bool] = {}  # slot → whether reads wait too
-        self._waiting: list[Session] = []
+        self._waiting: list[Client] = []
 
     @property
     def is_on(self) -> bool:
@@ -44,7 +38,7 @@ class SlotGate:
         """Holds requests for these slots. For slots that are already held, it can add reads."""
         for slot in slots:
             if slot not in self._held:
-                self._slots.hold(slot)
+                self._server_state.hold_slot(slot)
             self._held[slot] = reads
 
     def open(self, slots: SlotSet) -> None:
@@ -52,39 +46,40 @@ class SlotGate:
         found = False
         for slot in slots:
             if self._held.pop(slot, None) is not None:
-                self._slots.free(slot)
+                self._server_state.release_slot(slot)
                 found = True
         if not found:
             return
         waiting, self._waiting = self._waiting, []
-        for session in waiting:
-            self._end_block(session)
-            session.transport.resume()
+        for client in waiting:
+            self._end_block(client)
+            client.resume()
 
-    def check(self, session: Session, command: Command, argv: list[bytes]) -> Block | None:
-        """The gate itself. It must run after the gate that determines the slot."""
+    def check(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
+        """A Block if the request has to wait."""
         held = self._held
-        if not held or session.from_primary:
+        if not held:
             return None
         writes = bool(command.flags & _MAY_WRITE)
-        if command.has_keys and _has_keys(command, argv):
-            reads = held.get(session.call.slot)
+        if (key := _first_key(command, argv)) is not None:
+            reads = held.get(key_slot(key))
             if reads is None or not (reads or writes):
                 return None
         elif not writes:
             return None
-        self._waiting.append(session)
+        self._waiting.append(client)
         return Block(
-            POSTPONED, None, lambda: b"", lambda: self._forget(session), retry=True, may_time_out=False
+            POSTPONED, None, lambda: b"", lambda: self._forget(client), retry=True, may_time_out=False
         )
 
-    def _forget(self, session: Session) -> None:
-        if session in self._waiting:
-            self._waiting.remove(session)
+    def _forget(self, client: Client) -> None:
+        if client in self._waiting:
+            self._waiting.remove(client)
 
 
-def _has_keys(command: Command, argv: list[bytes]) -> bool:
+def _first_key(command: Command, argv: list[bytes]) -> bytes | None:
     try:
-        return bool(command.keys_of(argv))
+        keys = command.keys_of(argv)
     except ValueError:
-        return False
+        return None
+    return argv[keys[0][0]] if keys else None

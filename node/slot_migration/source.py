@@ -13,13 +13,13 @@ import trio
 from gossip.core import Core
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.config.special import BufferLimit
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.encode import command
-from node.client.session import Session
 from node.slot_migration.channel import Channel
 from node.slot_migration.export import Export
 from node.slot_migration.feed import Feed
@@ -72,7 +72,7 @@ class Source:
         self._feed = feed
         self._deps = deps
         self._exports: dict[bytes, Export] = {}
-        self._introduced: dict[int, str] = {}  # session id → id of the node on that connection
+        self._introduced: dict[int, str] = {}  # client id → id of the node on that connection
         self._flushes = FlushWatch(deps.watchers, lambda: self._end_all("Data was flushed"))
         self.peers = peers
         self.snapshotter = snapshotter
@@ -95,18 +95,18 @@ class Source:
             job = self._jobs.add(new_name(), slots, State.CONNECTING, imports=False, source=me, target=target)
             self._start(Export(job, self))
 
-    def introduce(self, session: Session, node_id: bytes) -> None:
+    def introduce(self, client: Client, node_id: bytes) -> None:
         """CONF NODE-ID: records which node is on this connection. Raises CommandError."""
         if len(node_id) != NAME_BYTES:
             raise CommandError(b"ERR Invalid node id length %d" % len(node_id))
         name = node_id.decode("latin-1")
         if self.peers.member(name) is None:
             raise CommandError(b"ERR Node %b not found in cluster" % node_id)
-        self._introduced[session.id] = name
+        self._introduced[client.id] = name
 
-    def give(self, session: Session, name: bytes, slots: SlotSet) -> None:
+    def give(self, client: Client, name: bytes, slots: SlotSet) -> None:
         """SYNC: a node asks to fetch slots that we own. Raises CommandError."""
-        target = self.peers.member(self._introduced.get(session.id, ""))
+        target = self.peers.member(self._introduced.get(client.id, ""))
         if target is None or not target.is_primary or target.myself:
             raise CommandError(b"ERR Destination node is not a master")
         last = self._exports.get(name)
@@ -122,29 +122,29 @@ class Source:
             job.follow(before)
             self._jobs.remove(before)
         functions = command([b"FUNCTION", b"RESTORE", self._deps.functions(), b"REPLACE"])
-        export = PulledExport(job, self, Channel(session, self._deps.settle), functions)
+        export = PulledExport(job, self, Channel(client, self._deps.settle), functions)
         self._start(export)
 
     def unsent_bytes(self) -> int:
         """The size of the changes waiting to be sent to targets."""
         return sum(each.unsent_bytes for each in self._exports.values()) if self._exports else 0
 
-    def add_channel(self, session: Session, name: bytes) -> None:
+    def add_channel(self, client: Client, name: bytes) -> None:
         """RDBCHANNEL: makes this connection the snapshot's channel. Raises CommandError."""
         export = self._exports.get(name)
         if not isinstance(export, PulledExport) or not export.waits_for_second:
             raise CommandError(b"ERR No slot migration task in progress")
-        export.add_second(Channel(session, self._deps.settle))
+        export.add_second(Channel(client, self._deps.settle))
 
-    def session_closed(self, session: Session) -> None:
+    def client_closed(self, client: Client) -> None:
         """A client is gone."""
-        self._introduced.pop(session.id, None)
-        if session.taken is None:
+        self._introduced.pop(client.id, None)
+        if client.intercept is None:
             return
         for export in self._exports.values():
             if isinstance(export, PulledExport):
                 for channel in export.channels():
-                    if channel.is_of(session):
+                    if channel.is_of(client):
                         channel.lost()
 
     def _start(self, export: Export) -> None:

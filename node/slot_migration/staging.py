@@ -16,13 +16,13 @@ from collections.abc import Callable
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.slot_migration.runs import run_ordinary
+from node.client.client import Client
 from node.engine.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
-from node.registry.registry import Command, Table
-from node.client.call import Call
-from node.client.session import Gone, Session
+from node.registry.command import Command
+from node.registry.registry import Table
+from node.slot_migration.runs import run_ordinary
 
 Propagate = Callable[[int, list[bytes]], None]
 """Propagates a command, with its database, to replicas and the AOF."""
@@ -36,7 +36,7 @@ class StagingError(Exception):
 
 
 class Staging:
-    """The staged keys of `slots`; runs commands on them. `propagate` comes from server/propagation.py."""
+    """The staged keys of `slots`; runs commands on them. `propagate` comes from node.dispatch.propagation."""
 
     def __init__(
         self, live: list[Database], changes: Changes, table: Table, propagate: Propagate, slots: SlotSet
@@ -51,15 +51,13 @@ class Staging:
         self._live = live
         self._changes = changes
         self._table = table
-        self._fast = table.fast_all
+        self._fast = table.of_one_key
         self._propagate = propagate
         self._served = bytearray(SLOT_COUNT)
         for slot in slots:
             self._served[slot] = 1
-        self._call = Call(self.databases, changes, self._served, 0)
-        self._source = Session(0, self._call, Gone(), b"", b"")  # the session that commands see
+        self._source = Client(0, self.databases, changes, self._served)  # the client that commands see
         self._source.from_primary = True
-        del self._call.session  # set only while a command runs, so that no cycle keeps the keys alive
 
     def __contains__(self, slot: int) -> bool:
         return bool(self._served[slot])
@@ -69,7 +67,7 @@ class Staging:
         command = self._fast.get(argv[0])
         if command is not None and len(argv) > 1 and command.has_one_key:
             return bool(self._served[key_slot(argv[1])])
-        keys = self._keys(self._table.lookup_declared(argv[0]), argv)
+        keys = self._keys(self._table.resolve(argv, declared=True), argv)
         return bool(keys) and bool(self._served[key_slot(keys[0])])
 
     @property
@@ -77,35 +75,30 @@ class Staging:
         """How many keys there are."""
         return sum(database.count for database in self.databases)
 
-    def apply(self, session: Session, argv: list[bytes]) -> None:
-        """Runs a command received on `session`, in its selected database. Raises StagingError."""
+    def apply(self, client: Client, argv: list[bytes]) -> None:
+        """Runs a command received on `client`, in its selected database. Raises StagingError."""
         command = self._fast.get(argv[0])
         if command is None or not command.has_one_key or not command.arity_fits(len(argv)):
-            command = self._resolve(session, argv)
+            command = self._resolve(client, argv)
             if command is None:
                 return
         slot = key_slot(argv[1]) if command.has_one_key else self._slot_of(command, argv)
         if not self._served[slot]:
             raise StagingError(f"a key of slot {slot}, which is not being imported")
-        self._run(session, command, argv, slot)
+        self._run(client, command, argv, slot)
 
-    def apply_ordinary(self, session: Session, requests: list[list[bytes]]) -> int:
+    def apply_ordinary(self, client: Client, requests: list[list[bytes]]) -> int:
         """Runs the leading `requests` that do not need the full `apply`; returns how many."""
-        call = self._call_of(session)
-        try:
-            return run_ordinary(requests, self._fast, self._served, call, self._propagate)
-        finally:
-            del call.session
+        return run_ordinary(requests, self._fast, self._served, self._source_like(client), self._propagate)
 
-    def _call_of(self, session: Session) -> Call:
-        call, index = self._call, session.call.db.index
-        call.session = self._source
-        call.now_ms = session.call.now_ms
-        call.db = self.databases[index]
-        call.db.limits = self._live[index].limits
-        return call
+    def _source_like(self, client: Client) -> Client:
+        source, index = self._source, client.db.index
+        source.now_ms = client.now_ms
+        source.db = self.databases[index]
+        source.db.limits = self._live[index].limits
+        return source
 
-    def _resolve(self, session: Session, argv: list[bytes]) -> Command | None:
+    def _resolve(self, client: Client, argv: list[bytes]) -> Command | None:
         """Looks up a command that the fast table does not cover; None if there is nothing left to run."""
         name = argv[0].upper()
         if name in _NOTHING:
@@ -115,19 +108,15 @@ class Staging:
             if index is None or not 0 <= index < len(self.databases):
                 shown = argv[1].decode("ascii", "replace")
                 raise StagingError(f"there is no database {shown} here (cluster-databases)")
-            session.call.db = session.call.databases[index]
+            client.db = client.databases[index]
             return None
-        command = self._table.lookup_declared(argv[0])
-        if command is not None and command.subcommands is not None and len(argv) > 1:
-            command = command.subcommands.get(argv[1].upper())
+        command = self._table.resolve(argv, declared=True)
         if command is None or not command.arity_fits(len(argv)):
             shown = b" ".join(argv)[:64].decode("utf-8", "backslashreplace")
             raise StagingError(f"unknown command or wrong number of arguments: {shown}")
         return command
 
     def _keys(self, command: Command | None, argv: list[bytes]) -> list[bytes]:
-        if command is not None and command.subcommands is not None and len(argv) > 1:
-            command = command.subcommands.get(argv[1].upper())
         if command is None or not command.has_keys:
             return []
         try:
@@ -144,21 +133,21 @@ class Staging:
             raise StagingError(f"keys of several slots in {command.name.decode()}")
         return slot
 
-    def _run(self, session: Session, command: Command, argv: list[bytes], slot: int) -> None:
-        call, changes = self._call_of(session), self._changes
-        call.slot = slot
+    def _run(self, client: Client, command: Command, argv: list[bytes], slot: int) -> None:
+        client, changes = self._source_like(client), self._changes
+        if command.run is None:
+            raise StagingError(f"a command that changes no keys by itself: {command.name.decode()}")
+        client.slot = slot
         try:
-            reply = command.run(call, argv)
+            reply = command.run(client, argv)
         except CommandError as refused:
             changes.clear()
             raise StagingError(refused.text.decode("utf-8", "backslashreplace")) from None
-        finally:
-            del call.session
         if type(reply) is not bytes or reply[:1] == b"-":
             changes.clear()
             raise StagingError(f"{command.name.decode()} returned {reply!r}")
         if changes.log:
-            told = changes.rewritten if changes.rewritten is not None else [(call.db.index, argv)]
+            told = changes.rewritten if changes.rewritten is not None else [(client.db.index, argv)]
             for db_index, words in told:
                 self._propagate(db_index, words)
         changes.clear()

@@ -12,6 +12,7 @@ import trio
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
@@ -19,7 +20,6 @@ from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.registry.registry import Table
-from node.client.session import Session
 from node.slot_migration import protocol
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
@@ -50,7 +50,7 @@ class TargetDeps(NamedTuple):
     has_granted: Callable[[], bool]  # whether we have granted slots and do not know the outcome yet
     is_over_limit: Callable[[], bool]  # measures whether memory use is above maxmemory
     table: Callable[[], Table]  # the command table
-    new_session: Callable[[], Session]  # without a connection
+    new_client: Callable[[], Client]  # without a connection
     restore_functions: Callable[[bytes], None]  # takes a source's FUNCTION DUMP; raises CommandError
 
 
@@ -118,7 +118,7 @@ class Target:
     def moves(self, slot: int) -> bool:
         return any(slot in each.job.slots for each in self._imports.values() if not each.job.ended)
 
-    def establish(self, session: Session, words: list[bytes]) -> None:
+    def establish(self, client: Client, words: list[bytes]) -> None:
         """Handles a source's ESTABLISH. Raises CommandError."""
         check_can_start(self._cluster)
         state = self._cluster.core.state
@@ -134,14 +134,14 @@ class Target:
             raise CommandError(b"ERR A migration with this name is already in progress")
         self._make_room(order.slots)
         job = self._add(order.name, order.slots, State.WAIT_ACK, source)
-        self._imports[job.name] = Import(job, self.new_staging(order.slots), session, self)
+        self._imports[job.name] = Import(job, self.new_staging(order.slots), client, self)
         self._deps.propagate(0, words)
 
     def pull(self, name: bytes, slots: SlotSet, source: Member) -> Job:
         """IMPORT: starts fetching the slots from `source`. Raises CommandError."""
         self._make_room(slots)
         job = self._add(name, slots, State.CONNECTING, source)
-        incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._deps.new_session(), self)
+        incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._deps.new_client(), self)
         self._deps.propagate(0, protocol.establish_words(job))
         self._deps.start(incoming.run)
         return job
@@ -263,11 +263,11 @@ class Target:
             if incoming.job.source in peers:
                 incoming.cut_off()
 
-    def session_closed(self, session: Session) -> None:
+    def client_closed(self, client: Client) -> None:
         """A client is gone."""
-        if session.taken is not None:
+        if client.intercept is not None:
             for incoming in list(self._imports.values()):
-                if incoming.is_of(session):
+                if incoming.is_of(client):
                     incoming.link_lost()
 
     def every_second(self) -> None:

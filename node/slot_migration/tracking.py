@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from node.base.errors import CommandError
-from node.client.session import Session
+from node.client.client import Client
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
@@ -38,7 +38,7 @@ class Tracked:
 
 
 class Tracking:
-    """All tracked imports. While any is open, this sees the requests of the primary's session first.
+    """All tracked imports. While any is open, this sees the requests of the primary's client first.
 
     `target` publishes and deletes staged keys. `after` calls back after the given milliseconds, outside any
     command.
@@ -57,7 +57,7 @@ class Tracking:
         self._target = target
         self._propagate = propagate
         self._after = after
-        self._link: Session | None = None
+        self._link: Client | None = None
         self._tracked: dict[bytes, Tracked] = {}
 
     @property
@@ -69,15 +69,14 @@ class Tracking:
 
     # The primary's stream
 
-    def follow(self, session: Session) -> None:
-        """Sets the new session that represents the primary."""
-        self._link = session
+    def follow(self, client: Client) -> None:
+        """Sets the new client that represents the primary."""
+        self._link = client
         self._choose()
 
     def _choose(self) -> None:
         if self._link is not None:
-            self._link.taken = self._take if self.is_staging else None
-            self._link.update_guard()
+            self._link.intercept = self._take if self.is_staging else None
 
     def _take(self, words: list[bytes]) -> bool:
         """Stages a request if an import covers its key. Raises CommandError if it cannot be applied."""
@@ -91,17 +90,17 @@ class Tracking:
                 return True
         return False
 
-    def establish(self, session: Session, words: list[bytes]) -> None:
+    def establish(self, client: Client, words: list[bytes]) -> None:
         """ESTABLISH: our primary starts an import. Raises CommandError."""
         order = protocol.read_establish(words, lambda _slot: None)
         job = self._jobs.add(order.name, order.slots, State.ON_PRIMARY, imports=True, source="", target="")
         self.add(job, order.source, self._target.new_staging(order.slots))
-        self.follow(session)
+        self.follow(client)
         self._propagate(0, words)
 
-    def finish(self, session: Session, words: list[bytes]) -> None:
+    def finish(self, client: Client, words: list[bytes]) -> None:
         """FINISH: an import of our primary has ended. Raises CommandError."""
-        if not session.from_primary:
+        if not client.from_primary:
             raise CommandError(b"ERR CLUSTER SYNCSLOTS FINISH should only be used by a primary")
         ended = protocol.read_finish(words)
         tracked = self._tracked.get(ended.name)
@@ -197,7 +196,7 @@ class Tracking:
                 self._tracked[job.name] = tracked
 
     def _take_all(self) -> list[Tracked]:
-        """Removes and returns all tracked imports, and forgets the primary's session."""
+        """Removes and returns all tracked imports, and forgets the primary's client."""
         tracked = list(self._tracked.values())
         self._tracked.clear()
         self._choose()

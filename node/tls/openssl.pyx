@@ -124,12 +124,14 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_dr
     cdef size_t wanted = min(<size_t> RAW_BYTES, capacity - RECORD_BYTES_MAX), total = 0
     cdef ssize_t got
     cdef int count, failure
+    cdef char* pending
     while True:
         got = recv(fd, raw, wanted, MSG_DONTWAIT)
         is_drained[0] = got < <ssize_t> wanted
-        if got <= 0:
+        if got > 0:
+            BIO_write(SSL_get_rbio(ssl), raw, <int> got)
+        elif got == 0 or BIO_ctrl(SSL_get_rbio(ssl), BIO_CTRL_INFO, 0, &pending) <= 0:  # input may have come with the handshake
             return got
-        BIO_write(SSL_get_rbio(ssl), raw, <int> got)
         ERR_clear_error()
         while True:
             count = SSL_read(ssl, data + total, <int> (capacity - total))
@@ -137,7 +139,7 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_dr
                 break
             total += count
         failure = SSL_get_error(ssl, count)
-        _push(ssl, fd)  # OpenSSL may have output of its own
+        send_encrypted(ssl, fd)  # OpenSSL may have output of its own
         if total:
             return total
         if failure == SSL_ERROR_ZERO_RETURN:
@@ -162,7 +164,7 @@ cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* 
                 (&errno)[0] = ECONNABORTED
                 return -1
             done += count
-        if not _push(ssl, fd):
+        if not send_encrypted(ssl, fd):
             if errno != EAGAIN and errno != EINTR:
                 return -1
             begun[0] = portion
@@ -171,7 +173,7 @@ cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* 
     return sent
 
 
-cdef bint _push(void* ssl, int fd) noexcept nogil:
+cdef bint send_encrypted(void* ssl, int fd) noexcept nogil:
     """Sends the encrypted output; True if all of it was sent, otherwise errno says why."""
     cdef void* buffer = SSL_get_wbio(ssl)
     cdef char[SCRATCH_BYTES] scratch

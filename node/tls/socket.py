@@ -8,7 +8,7 @@ Sending follows OpenSSL's rule that encrypted bytes must be sent unchanged. If t
 `send` raises BlockingIOError like a plain socket, and must be called again with data that starts with the
 same bytes. It reports them as sent once their last encrypted byte has been sent.
 
-The compiled data plane bypasses this class to read and write: see `node.tls.openssl`.
+The event loop bypasses this class to read and write: see `node.tls.openssl`.
 
 Errors caused by the peer raise ConnectionAbortedError with OpenSSL's reason as text.
 """
@@ -123,10 +123,6 @@ class TlsSocket:
             self._begun_bytes = size
             raise BlockingIOError
         return size
-
-    def has_encrypted(self, size_bytes: int) -> None:
-        """Records that other code has already encrypted the first `size_bytes` of the next `send`."""
-        self._begun_bytes = size_bytes
 
     def _push(self) -> bool:
         """Sends the encrypted bytes; returns whether all were sent."""

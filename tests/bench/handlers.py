@@ -14,9 +14,10 @@ import random
 import time
 from collections.abc import Callable
 
+from node.client.session import Gone, Session
+
 from node.app.node import Node
 from node.config.config import Config
-from node.client.session import Gone, Session
 
 COUNT = 40_000
 KEYSPACE = 100_000

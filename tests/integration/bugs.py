@@ -16,10 +16,10 @@ def _fail(*_arguments: object, **_options: object) -> Any:
 
 
 def _fail_once(*_arguments: object, **_options: object) -> None:
-    """Runs with the globals of the function that it replaces."""
+    """Runs with the globals of the function that it replaces, and under its name."""
     import sys
 
-    function, code, spared_calls = sys.broken  # type: ignore[attr-defined]
+    function, code, spared_calls = sys.broken[sys._getframe().f_code.co_name]  # type: ignore[attr-defined]
     if next(spared_calls, None) is None:
         function.__code__ = code
         raise RuntimeError("an injected bug")
@@ -28,9 +28,10 @@ def _fail_once(*_arguments: object, **_options: object) -> None:
 @command(b"BUG.BREAK", arity=3, **ABOUT)
 def break_function(_call: Call, argv: list[bytes]) -> bytes:
     """Makes a Python function skip some calls and fail in the next, also where it is already bound."""
-    function = pkgutil.resolve_name(argv[1].decode())
-    sys.broken = function, function.__code__, iter(range(int(argv[2])))  # type: ignore[attr-defined]
-    function.__code__ = _fail_once.__code__
+    name = argv[1].decode()
+    function = pkgutil.resolve_name(name)
+    vars(sys).setdefault("broken", {})[name] = function, function.__code__, iter(range(int(argv[2])))
+    function.__code__ = _fail_once.__code__.replace(co_name=name)
     return OK
 
 

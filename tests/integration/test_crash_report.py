@@ -137,7 +137,7 @@ def test_arguments_are_escaped_and_cut_when_they_may_be_shown(node_with):
     digest = in_endless_script(node, b'a"\n\xff', "x" * 1000, *["y"] * 30)
     node.process.send_signal(signal.SIGSEGV)
     node.exit_status()
-    shown = rf'"{digest}" "0" "a\x22\x0a\xff" "{"x" * 128}"... (1000 bytes)' + ' "y"' * 27
+    shown = rf'"{digest}" "0" "a\"\n\xff" "{"x" * 128}"... (1000 bytes)' + ' "y"' * 27
     assert section(node.logged(), "Commands being run") == f"  EVALSHA {shown} (arguments not shown: 3)"
 
 

@@ -1,10 +1,13 @@
 """A bug in serving a client costs that client its connection. The node, its data and other clients are not
 affected, and the AOF and replicas stay equal to it. The module in bugs.py injects the bugs.
+
+Only Python functions can be broken. To make compiled code fail, a test breaks a function that it calls.
 """
 
 from __future__ import annotations
 
 import os
+import select
 import socket
 import ssl
 import subprocess
@@ -27,6 +30,10 @@ ERROR = "ERR Internal error; the server's log has the details"
 SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
 SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
 MODULE_FAILURE = "node.modules.loader:described"  # turns a module's exception into an error reply
+UNKNOWN_COMMAND = "node.registry.registry:Table.lookup"  # called to word the error
+OUTPUT_LIMIT = "node.server.server:Server.output_limit"  # called for a long push, and when a socket is full
+INVALIDATION = "node.resp.encode:bulks"  # encodes the message
+LONG = "x" * 20_000  # a push that contains it is long
 
 Start = Callable[..., Any]
 
@@ -122,66 +129,126 @@ def test_the_changes_of_a_half_done_command_are_propagated(subject: Subject, req
 
 @pytest.mark.parametrize("threads", [False, True], ids=["main thread", "I/O threads"])
 @pytest.mark.parametrize(
-    "requests",
+    ("requests", "spared", "replies"),
     [
-        packed("INCR n", "RPUSH l a"),
-        packed("MULTI", "INCR n", "RPUSH l a", "EXEC"),
-        hiredis.pack_command(("EVAL", SCRIPT, 0)),
-        b"INCR n\r\n",
+        (packed("INCR n", "RPUSH l a"), 0, [1]),
+        (packed("MULTI", "INCR n", "RPUSH l a", "EXEC"), 1, [b"OK", b"QUEUED", b"QUEUED", [1, 1]]),
+        (packed("MULTI", "INCR n", "RPUSH l a", "EXEC"), 3, [b"OK", b"QUEUED", b"QUEUED", [1, 1]]),
+        (hiredis.pack_command(("EVAL", SCRIPT, 0)), 0, [None]),
+        (b"INCR n\r\n", 0, [1]),
     ],
-    ids=["pipeline", "transaction", "script", "inline"],
+    ids=["pipeline", "in a transaction", "EXEC", "script", "inline"],
 )
 def test_a_write_is_propagated_although_the_slow_log_fails(
-    shoal_node: Start, threaded: list[str], requests: bytes, threads: bool
+    shoal_node: Start, threaded: list[str], requests: bytes, spared: int, replies: list[Any], threads: bool
 ) -> None:
     subject = Subject(shoal_node, "--slowlog-log-slower-than", "0", *(threaded if threads else ()))
     subject.victim.call("SCRIPT", "LOAD", SCRIPT)
-    subject.break_once(SLOW_LOG, after=1)
-    subject.victim.lines(requests)
+    subject.break_once(SLOW_LOG, after=1 + spared)  # BUG.BREAK is slow too
+    assert subject.victim.lines(requests) == replies
     subject.check()
     assert subject.other.call("GET", "n") == b"1"
+
+
+def test_a_transaction_never_starts_if_the_slow_log_fails_for_multi(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--slowlog-log-slower-than", "0")
+    subject.break_once(SLOW_LOG, after=1)
+    assert subject.victim.lines(packed("MULTI", "INCR n", "EXEC")) == [b"OK"]
+    subject.check()
+    assert subject.other.call("GET", "n") is None
 
 
 @pytest.mark.parametrize(
     ("function", "preparation"),
     [
-        ("node.observe.monitor:Monitors.feed", "MONITOR"),
-        ("node.dispatch.notifications:Notifications._publish", "PSUBSCRIBE __key*"),
-        ("node.dispatch.pubsub:PubSub._deliver", "PSUBSCRIBE __key*"),
-        ("node.dispatch.transactions:Transactions._touch", "WATCH n"),
+        (OUTPUT_LIMIT, ["MONITOR"]),
+        (OUTPUT_LIMIT, ["CONFIG SET notify-keyspace-events KA", "PSUBSCRIBE __key*"]),
+        (OUTPUT_LIMIT, ["CONFIG SET notify-keyspace-events EA", "SUBSCRIBE __keyevent@0__:incrby"]),
+        (INVALIDATION, ["HELLO 3", "CLIENT TRACKING ON", f"GET {LONG}"]),
+        ("node.observe.commandlog:CommandLog.hear_large", ["CONFIG SET commandlog-request-larger-than 9999"]),
     ],
+    ids=["monitor", "keyspace notification", "keyevent notification", "tracking", "large request"],
 )
-def test_a_write_completes_although_a_watcher_fails(
-    shoal_node: Start, function: str, preparation: str
+def test_a_write_completes_although_an_observer_fails(
+    subject: Subject, function: str, preparation: list[str]
 ) -> None:
-    subject = Subject(shoal_node, "--notify-keyspace-events", "KEA" if "SUB" in preparation else "")
-    subject.node.connect().call(*preparation.split())
-    subject.break_once(function, after=1 if preparation == "MONITOR" else 0)
-    assert subject.victim.lines(packed("INCR n")) == [1]
+    observer, watching = subject.node.connect(), subject.node.connect()
+    assert watching.call("WATCH", LONG) == b"OK"
+    for request in preparation:
+        observer.call(*request.split())
+    subject.break_once(function)
+    assert subject.victim.lines(packed(f"INCR {LONG}")) == [1]
+    assert (watching.call("MULTI"), watching.call("EXEC")) == (b"OK", None)
+    subject.check()
+
+
+def test_all_keys_of_a_write_are_signalled_although_a_notification_fails(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--notify-keyspace-events", "KA")
+    subscriber, watching, blocked = (subject.node.connect() for _ in range(3))
+    subject.other.call("RPUSH", LONG, "job")
+    subscriber.call("PSUBSCRIBE", "__key*")
+    watching.call("WATCH", "q")
+    blocked.send(packed("BLPOP q 0"))
+    subject.wait_until_blocked()
+    subject.break_once(OUTPUT_LIMIT)
+    assert subject.victim.lines(packed(f"RENAME {LONG} q")) == [b"OK"]
+    assert (watching.call("MULTI"), watching.call("EXEC")) == (b"OK", None)
+    assert blocked.reply() == [b"q", b"job"]
+    subject.check()
+
+
+def test_tracking_clients_are_closed_when_a_broadcast_fails(subject: Subject) -> None:
+    subject.victim.call("HELLO", 3)
+    assert subject.victim.call("CLIENT", "TRACKING", "ON", "BCAST") == b"OK"
+    subject.break_once(INVALIDATION)
+    assert subject.other.call("INCR", "n") == 1
+    assert subject.victim.lines(b"") == []
+    subject.check()
+
+
+def test_tracking_a_read_fails(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--tracking-table-max-keys", "1")
+    assert subject.victim.call("CLIENT", "TRACKING", "ON") == b"OK"
+    subject.break_once("node.dispatch.tracking:Tracking._shrink")
+    assert subject.victim.lines(packed("INCR n", "MGET a b")) == []
     subject.check()
 
 
 def test_an_exception_that_compiled_code_cannot_raise(shoal_node: Start) -> None:
     subject = Subject(shoal_node, "--notify-keyspace-events", "Km")
-    subject.break_once("node.dispatch.notifications:Notifications._missed")
-    subject.victim.lines(packed("GET missing"))
+    subscriber = subject.node.connect()
+    subscriber.call("PSUBSCRIBE", "__key*")
+    subject.break_once(OUTPUT_LIMIT)
+    assert subject.victim.lines(packed(f"GET {LONG}")) == [None]
     subject.check()
 
 
+@pytest.mark.parametrize("threads", [False, True], ids=["main thread", "I/O threads"])
 @pytest.mark.parametrize(
-    "function",
-    ["node.resp.request:RequestParser.feed", "node.dispatch.dispatcher:Dispatcher.resolve"],
+    ("function", "request_"),
+    [
+        ("node.server.server:Server.protocol_error", b"*x\r\n"),
+        (UNKNOWN_COMMAND, b"NO-SUCH-COMMAND\r\n"),
+        ("node.acl.service:Acl.refusal", packed("GET forbidden")),
+    ],
+    ids=["parsing", "lookup", "checks"],
 )
-def test_a_request_fails_before_its_handler(subject: Subject, function: str) -> None:
+def test_a_request_fails_before_its_handler(
+    shoal_node: Start, threaded: list[str], function: str, request_: bytes, threads: bool
+) -> None:
+    user = ("--user", "worker", "on", "nopass", "~n", "+@all")
+    subject = Subject(shoal_node, *user, *(threaded if threads else ()))
+    assert subject.victim.call("AUTH", "worker", "any") == b"OK"
     subject.break_once(function)
-    assert subject.victim.lines(packed("INCR n") + b"NO-SUCH-COMMAND\r\n") == []
+    assert subject.victim.lines(packed("INCR n") + request_) == []
     subject.check()
+    assert subject.other.call("GET", "n") == b"1"
 
 
 def test_a_client_fails_while_a_slow_script_runs(shoal_node: Start) -> None:
     subject = Subject(shoal_node, "--busy-reply-threshold", "1")
     looping = subject.node.connect()
-    subject.break_once("node.dispatch.dispatcher:_unknown_command")
+    subject.break_once(UNKNOWN_COMMAND)
     looping.send(hiredis.pack_command(("EVAL", "while true do end", 0)))
     subject.node.wait_for_log("Slow script detected")
     assert subject.victim.lines(packed("NO-SUCH-COMMAND")) == []
@@ -201,7 +268,7 @@ def test_a_blocked_client_fails_and_the_next_one_is_served(shoal_node: Start) ->
     second = subject.node.connect()
     second.send(packed("BLPOP q 0"))
     subject.wait_until_blocked(2)
-    subject.break_once("node.acl.service:Acl.refusal_after_wait")
+    subject.break_once("node.acl.service:Acl.refusal")
     assert subject.other.call("RPUSH", "q", "job") == 1
     assert (subject.victim.lines(b""), second.reply()) == ([ERROR], [b"q", b"job"])
     subject.check()
@@ -209,19 +276,30 @@ def test_a_blocked_client_fails_and_the_next_one_is_served(shoal_node: Start) ->
 
 def test_a_blocked_client_fails_after_it_has_popped(subject: Subject) -> None:
     subject.add_replica()
+    subject.other.call("CONFIG", "SET", "commandlog-reply-larger-than", len(LONG))
     subject.victim.send(packed("BLMOVE q taken LEFT LEFT 0") + b"PING\r\n")
     subject.wait_until_blocked()
-    subject.break_once("node.observe.closer_look:CloserLook.look_after_wait")
-    assert subject.other.call("RPUSH", "q", "first", "second") == 2
+    subject.break_once("node.observe.commandlog:CommandLog.hear_large")
+    assert subject.other.call("RPUSH", "q", LONG, "second") == 2
     assert subject.victim.lines(b"") == [ERROR]
     subject.check()
-    assert subject.replica.call("LRANGE", "taken", 0, -1) == [b"first"]
+    assert subject.replica.call("LRANGE", "taken", 0, -1) == [LONG.encode()]
+
+
+def test_a_blocked_client_gets_its_reply_although_the_slow_log_fails(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--slowlog-log-slower-than", "0")
+    subject.victim.send(packed("BLPOP q 0"))
+    subject.wait_until_blocked()
+    subject.break_once(SLOW_LOG, after=2)  # BUG.BREAK and RPUSH
+    assert subject.other.call("RPUSH", "q", "job") == 1
+    assert subject.victim.lines(b"") == [[b"q", b"job"]]
+    subject.check()
 
 
 def test_a_request_fails_when_its_client_is_resumed(subject: Subject) -> None:
     subject.victim.send(b"BLPOP q 0\r\nNO-SUCH-COMMAND\r\n")
     subject.wait_until_blocked()
-    subject.break_once("node.dispatch.dispatcher:_unknown_command")
+    subject.break_once(UNKNOWN_COMMAND)
     assert subject.other.call("RPUSH", "q", "job") == 1
     assert subject.victim.is_closed()
     subject.check()
@@ -266,9 +344,53 @@ def test_a_snapshot_for_a_replica_fails(subject: Subject) -> None:
 
 
 def test_sending_fails(subject: Subject) -> None:
-    subject.break_once("node.net.connection:Connection.flush")
-    assert subject.victim.lines(packed("QUIT")) == []
+    subject.victim.call("SUBSCRIBE", "news")
+    subject.break_once(OUTPUT_LIMIT)
+    while subject.other.call("PUBLISH", "news", "x" * 10_000):  # until the socket is full
+        pass
+    assert subject.victim.is_closed()
     subject.check()
+
+
+def test_closing_after_the_last_reply_fails(shoal_node: Start) -> None:
+    subject = Subject(shoal_node, "--loglevel", "verbose")
+    subject.break_once("node.server.server:Server.closed")
+    assert subject.victim.lines(packed("QUIT")) == [b"OK"]
+    subject.check()
+
+
+def test_closing_a_subscriber_at_its_output_limit_fails(subject: Subject) -> None:
+    assert subject.other.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1000 0 0") == b"OK"
+    subject.victim.call("SUBSCRIBE", "news")
+    subject.break_once("node.server.server:Server.output_limit_exceeded")
+    assert subject.other.call("PUBLISH", "news", LONG) == 1
+    assert subject.victim.is_closed()
+    subject.check()
+
+
+def test_delivering_a_message_from_another_node_fails(
+    shoal_node: Start, free_port: Callable[[], int]
+) -> None:
+    bus_ports = free_port(), free_port()
+    here, there = (
+        shoal_node(*OPTIONS, "--cluster-enabled", "yes", "--cluster-port", str(port)) for port in bus_ports
+    )
+    subscriber, other, publisher = here.connect(), here.connect(), there.connect()
+    assert publisher.call("CLUSTER", "MEET", "127.0.0.1", here.port, bus_ports[0]) == b"OK"
+    probe = here.connect()
+    probe.call("SUBSCRIBE", "probe")
+
+    def is_linked() -> bool:
+        publisher.call("PUBLISH", "probe", "hello")
+        return bool(select.select([probe.socket], [], [], 0)[0])
+
+    wait_until(is_linked, "messages arrive")
+    subscriber.call("SUBSCRIBE", "news")
+    assert other.call("BUG.BREAK", OUTPUT_LIMIT, 0) == b"OK"
+    for message in (LONG, "next"):
+        assert publisher.call("PUBLISH", "news", message) == 0
+        assert subscriber.reply() == [b"message", b"news", message.encode()]
+    assert field(other, "internal_errors") == "1"
 
 
 def test_a_service_fails_to_forget_a_client(subject: Subject) -> None:
@@ -288,7 +410,9 @@ def test_a_wait_fails_to_end_when_its_client_is_killed(subject: Subject) -> None
     subject.check()
 
 
-@pytest.mark.parametrize("function", ["tls.contexts:Tls.for_client", "tls.contexts:Tls.names_of"])
+@pytest.mark.parametrize(
+    "function", ["tls.contexts:Tls.for_client", "tls.socket:TlsSocket.handshake", "tls.contexts:Tls.names_of"]
+)
 def test_accepting_a_client_fails(
     shoal_node: Start,
     tls_arguments: list[str],
@@ -339,14 +463,14 @@ def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
 @pytest.mark.parametrize(
     ("function", "requests", "logged"),
     [
-        ("node.persistence.aof.writer:AofWriter.feed_encoded", packed("INCR n"), "while propagating"),
-        ("node.persistence.aof.writer:AofWriter.feed", b"INCR n\r\n", "while propagating"),
+        ("node.resp.encode:command", packed("SELECT 1") + packed("INCR n"), "while propagating"),
+        ("node.resp.encode:command", b"SELECT 1\r\nINCR n\r\n", "while propagating"),
         ("node.server.server:Server._close_idle", b"", "outside any client's request"),
         ("node.keyspace.database:Database.partition", packed("INCR n"), "in node.engine."),
         ("node.keyspace.database:Database.clear", packed("FLUSHALL"), "in FLUSHALL"),
         ("node.persistence.aof.replay:load_directory_now", packed("DEBUG LOADAOF"), "in DEBUG"),
     ],
-    ids=["compiled propagation", "propagation", "cron", "engine", "keyless write", "reload"],
+    ids=["propagation", "inline propagation", "cron", "engine", "keyless write", "reload"],
 )
 def test_the_node_stops_without_acknowledging_or_saving(
     subject: Subject, function: str, requests: bytes, logged: str
@@ -357,6 +481,14 @@ def test_the_node_stops_without_acknowledging_or_saving(
     assert f"Internal error {logged}" in subject.node.logged()
     assert "RuntimeError: an injected bug" in subject.node.logged()
     assert not (subject.node.directory / "dump.rdb").exists()
+
+
+def test_the_node_stops_when_a_half_done_command_cannot_be_propagated(subject: Subject) -> None:
+    subject.break_once(MODULE_FAILURE)
+    subject.break_once("node.server.containment:_recreating")
+    assert subject.victim.lines(packed("BUG.HALF kept b c")) == []
+    assert subject.node.exit_status() == 1
+    assert "Internal error while propagating" in subject.node.logged()
 
 
 def test_a_replica_stops_when_a_command_of_its_primary_fails(subject: Subject) -> None:

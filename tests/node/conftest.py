@@ -1,9 +1,13 @@
-"""A node without sockets: commands run through its dispatcher, replies come back as bytes and as values."""
+"""A node in this process: commands take the real path from a socket in memory, and replies come back as
+bytes and as values.
+"""
 
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable
+import random
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import hiredis
@@ -12,82 +16,91 @@ import pytest
 import unhurried  # noqa: F401
 from node.app.node import Node
 from node.config.config import Config
-from node.config.table import SAVE
+from node.config.table import CLUSTER_ENABLED, DIR, SAVE
 from node.engine import disposal
-from node.client.session import Session
+from node.resp.encode import RESP2, Encoder, command
+from peers import NOW_MS, Peer, assert_alike, cut
+from propagated import on_propagated
 
 
-class FakeTransport:
-    """Stands for a connection: keeps what is sent."""
+class FakeSocket:
+    """Stands for a connection's socket: keeps what is sent, while it is not `full`."""
 
-    def __init__(self) -> None:
-        self.sent = b""
-        self.closed = False
-        self.resumed = 0
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._sent = b""
+        self._closed = False
+        self.unread = b""
+        self.full = False
 
-    def send(self, data: bytes) -> None:
-        self.sent += data
+    def recv(self, limit_bytes: int) -> bytes:
+        if not self.unread:
+            raise BlockingIOError
+        data, self.unread = self.unread[:limit_bytes], self.unread[limit_bytes:]
+        return data
 
-    def push(self, data: bytes) -> None:
-        self.sent += data
+    def send(self, data: bytes) -> int:
+        if self.full:
+            raise BlockingIOError
+        self._sent += data
+        return len(data)
 
-    def send_paced(self, chunks: list[bytes]) -> None:
-        self.send(b"".join(chunks))
+    def close(self) -> None:
+        self._closed = True
 
-    def send_with_next(self, data: bytes) -> None:
-        self.send(data)
+    def _flush(self) -> None:
+        """Ends the turn, and lets the client write as an event of its socket would."""
+        self._node.loop.settle()
+        while self.client.is_connected and self.client.output_bytes() and not self.full:
+            before = len(self._sent)
+            self.client.send(b"")
+            self._node.loop.settle()
+            if len(self._sent) == before:
+                break
 
-    def send_now(self) -> None:
-        pass
+    @property
+    def sent(self) -> bytes:
+        self._flush()
+        return self._sent
 
-    def hold_next(self) -> None:
-        pass
+    @sent.setter
+    def sent(self, value: bytes) -> None:
+        self._flush()
+        self._sent = value
 
-    def close(self, after_output: bool) -> None:
-        self.closed = True
-
-    def resume(self) -> None:
-        self.resumed += 1
-
-    def trust(self) -> None:
-        pass
-
-    def may_queue(self, size_bytes: int) -> bool:
-        return True
-
-    def output_bytes(self) -> int:
-        return len(self.sent)
-
-    def output_parts(self) -> int:
-        return int(bool(self.sent))
-
-    def pending_bytes(self) -> int:
-        return 0
-
-    def descriptor(self) -> int:
-        return -1
-
-    def waits_for(self) -> str:
-        return "r"
+    @property
+    def closed(self) -> bool:
+        self._flush()
+        return self._closed
 
 
 class LocalClient:
-    """One session of a node. `raw` gives the reply's bytes (None: no reply), `call` its value or raises."""
+    """One client of a node. `raw` gives the reply's bytes (None: no reply), `call` its value or raises.
 
-    def __init__(self, node: Node) -> None:
+    `transport.sent` has what the client got at other times: pushes, and replies after a block.
+    """
+
+    def __init__(self, node: Node, address: bytes = b"127.0.0.1:1") -> None:
         self.node = node
-        self.transport = FakeTransport()
-        call = node.new_call()
-        self.session = Session(
-            next(node.clients.next_ids), call, self.transport, b"127.0.0.1:1", b"127.0.0.1:2"
+        self.transport = FakeSocket(node)
+        self.session = self.transport.client = node.admission.connect(
+            -1, self.transport, address, b"127.0.0.1:2"
         )
-        node.clients.add(self.session)
+        self.session.authenticated = True  # as if it had connected before a password was set
+        self.session.trust()
+
+    def feed(self, data: bytes) -> bytes:
+        """Sends bytes; returns all that comes back at once."""
+        transport = self.transport
+        before, transport.sent = transport.sent, b""
+        transport.unread += data
+        while transport.unread and self.session.blocked is None and not self.session.closing:
+            self.node.loop.serve_input_of(self.session)
+        answer, transport.sent = transport.sent, before
+        return answer
 
     def raw(self, *args: bytes | str | int) -> bytes | None:
-        argv = [a if isinstance(a, bytes) else str(a).encode() for a in args]
-        out: list[bytes] = []
-        self.node.dispatcher.serve(self.session, [argv], out)
-        return b"".join(out) if out else None
+        return self.feed(command([a if isinstance(a, bytes) else str(a).encode() for a in args])) or None
 
     def call(self, *args: bytes | str | int) -> Any:
         reply = self.raw(*args)
@@ -107,11 +120,15 @@ class LocalClient:
         return str(caught.value)
 
 
-def _new_node() -> Node:
+def _new_node(directory: Path | None = None) -> Node:
+    """With a directory it is the only node of a cluster."""
     config = Config()
     config.store(SAVE, ())  # no file in whatever directory the tests are run from
+    if directory is not None:
+        config.store(CLUSTER_ENABLED, True)
+        config.store(DIR, str(directory))
     node = Node(config)
-    node.clock.update = lambda: node.clock.now_ms  # type: ignore[method-assign]
+    node.clock.is_stopped = True
     return node
 
 
@@ -151,7 +168,7 @@ def replica(client: LocalClient) -> LocalClient:
         other.node.clock.now_ms = client.node.clock.now_ms
         other.call(*words)
 
-    client.node.after.sinks.append(obey)
+    on_propagated(client.node, obey)
     return other
 
 
@@ -168,3 +185,45 @@ def advance(node: Node) -> Callable[[int], None]:
         node.clock.now_ms += ms
 
     return move
+
+
+@pytest.fixture
+def new_peer() -> Iterator[Callable[..., Peer]]:
+    """Makes a new node, and returns a client on a real socket."""
+    peers: list[Peer] = []
+
+    def make(directory: Path | None = None) -> Peer:
+        node = _new_node(directory)
+        node.clock.now_ms = NOW_MS
+        peers.append(Peer(node))
+        return peers[-1]
+
+    yield make
+    for peer in peers:
+        peer.close()
+
+
+@pytest.fixture
+def compare(new_peer: Callable[[], Peer]) -> Callable[..., Node]:
+    """Sends random requests (arguments, or encoded) to two nodes: to one pipelined and in random pieces, to
+    the other one by one. Asserts that replies, statistics and data agree. Returns the first node.
+    """
+
+    def run(
+        seed: int, request: Callable[[random.Random], list[bytes] | bytes], reply: Encoder = RESP2
+    ) -> Node:
+        rng = random.Random(seed)
+        pipelined, one_by_one = new_peer(), new_peer()
+        for peer in (pipelined, one_by_one):
+            peer.client.speak(reply)
+        for _ in range(30):
+            made = [request(rng) for _ in range(rng.choice([1, 2, 30]))]
+            encoded = [each if isinstance(each, bytes) else command(each) for each in made]
+            pieces = cut(b"".join(encoded), rng)
+            assert pipelined.exchange_long(*pieces) == one_by_one.exchange_long(*encoded), pieces
+            for peer in (pipelined, one_by_one):
+                peer.node.clock.now_ms += 3
+        assert_alike(pipelined.node, one_by_one.node)
+        return pipelined.node
+
+    return run

@@ -1,4 +1,4 @@
-"""setup.py builds the data plane on whichever Python there is, and says why when it cannot."""
+"""setup.py builds the compiled modules on whichever Python there is, and says why when it cannot."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Build = Callable[..., subprocess.CompletedProcess[str]]
 @pytest.fixture
 def build(tmp_path: Path) -> Build:
     """Builds a package that has these modules alone."""
-    place = tmp_path / "node" / "compiled"
+    place = tmp_path / "node" / "sample"
     place.mkdir(parents=True)
     (tmp_path / ".ci").mkdir()
     for name in ("setup.py", ".ci/translate.py", ".ci/effort.py"):
@@ -48,26 +48,26 @@ def build(tmp_path: Path) -> Build:
 
 
 def made(directory: Path) -> set[str]:
-    return {path.name.partition(".")[0] for path in (directory / "node" / "compiled").glob("*.so")}
+    return {path.name.partition(".")[0] for path in (directory / "node" / "sample").glob("*.so")}
 
 
 def test_what_a_change_concerns_is_compiled_anew(build: Build) -> None:
     sources = {
         "base": "cdef int twice(int n) noexcept nogil:\n    return 2 * n\n",
         "base.pxd": "cdef int twice(int n) noexcept nogil\n",
-        "user": "from node.compiled.base cimport twice\n\ndef answer():\n    return twice(21)\n",
+        "user": "from node.sample.base cimport twice\n\ndef answer():\n    return twice(21)\n",
         "other": GOOD,
     }
     ended = build(sources)
     assert (ended.returncode, ended.stderr) == (0, "")
-    assert set(ended.stdout.split()) == {f"node.compiled.{name}" for name in ("base", "user", "other")}
+    assert set(ended.stdout.split()) == {f"node.sample.{name}" for name in ("base", "user", "other")}
     assert build({}).stdout == ""
     assert build({"base.pxd": "# of anything\n" + sources["base.pxd"]}).stdout == ""
     assert build({}).stdout == ""
     inline = "cdef inline int twice(int n) noexcept nogil:\n    return n + n\n"
     assert set(build({"base.pxd": inline, "base": ""}).stdout.split()) == {
-        "node.compiled.base",
-        "node.compiled.user",
+        "node.sample.base",
+        "node.sample.user",
     }
 
 
@@ -89,7 +89,7 @@ def often(long n):
 def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_path: Path) -> None:
     """It fails with a Cython whose C is other than .ci/effort.py expects."""
     assert build({"one": CALLERS}).returncode == 0
-    code = (tmp_path / "build/cython/node/compiled/one.c").read_text()
+    code = (tmp_path / "build/cython/node/sample/one.c").read_text()
 
     def level(name: str) -> str:
         [head] = re.findall(rf"^.*static .*\b{name}\([^;{{]*\{{", code, re.MULTILINE)
@@ -130,7 +130,7 @@ def test_who_interrupts_a_build_finds_nothing_half_built(build: Build, tmp_path:
     assert made(tmp_path) == set()
     assert build({}).returncode == 0
     command = [sys.executable, "-c", "from one import answer; print(answer())"]
-    assert subprocess.check_output(command, cwd=tmp_path / "node" / "compiled", text=True) == "42\n"
+    assert subprocess.check_output(command, cwd=tmp_path / "node" / "sample", text=True) == "42\n"
 
 
 ALONE = """
@@ -160,7 +160,7 @@ def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -
         subprocess.run(command, cwd=ROOT, check=True)
         return sorted(line for line in target.read_text().splitlines() if not line.startswith("#include <"))
 
-    assert translated() == translated("node/compiled/plane.pyx", "node/engine/streams/commands.pyx")
+    assert translated() == translated("node/dispatch/dispatcher.pyx", "node/engine/streams/commands.pyx")
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -
 def test_a_module_that_does_not_compile_ends_the_build(
     build: Build, tmp_path: Path, source: str, reason: str
 ) -> None:
-    """Half of a data plane is none."""
+    """A partial build is of no use."""
     ended = build({"good": GOOD, "bad": source})
     assert ended.returncode == 1
     assert reason in ended.stderr
@@ -206,9 +206,9 @@ def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
     assert build({"one": GOOD}).returncode == 0
     before = {file: file.stat().st_mtime_ns for file in tmp_path.glob("**/one.*")}
     ended = build({}, "--sanitize", "address")
-    assert (ended.returncode, ended.stdout.split(), ended.stderr) == (0, ["node.compiled.one"], "")
+    assert (ended.returncode, ended.stdout.split(), ended.stderr) == (0, ["node.sample.one"], "")
     assert {file: file.stat().st_mtime_ns for file in before} == before
-    [module] = tmp_path.glob("build/sanitized/address/node/compiled/one.*.so")
+    [module] = tmp_path.glob("build/sanitized/address/node/sample/one.*.so")
     assert b"__asan_report_load" in module.read_bytes()
     assert b"__ubsan_handle" in module.read_bytes()
     assert build({}, "--sanitize", "address").stdout == ""

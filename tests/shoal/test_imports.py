@@ -17,7 +17,7 @@ NODE_WITHOUT = """
     node.sentinel node.slot_migration.service
 """
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
-STATUS_WITHOUT = "asyncio msgpack node.app node.compiled node.rdb node.values"
+STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.rdb node.values"
 
 
 def imported(code: str) -> set[str]:

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from unittest import mock
-
 from node.app.node import Node
 from node.config.config import Config
 from node.engine.streams.object import Stream
-from node.client.session import Session, Transport
 from node.values.limits import Limits
 
 
@@ -16,9 +13,8 @@ class Maker:
 
     def __init__(self, node_entries: int = 100) -> None:
         self._node = Node(Config())
-        self._call = self._node.new_call()
-        Session(1, self._call, mock.create_autospec(Transport), b"", b"")
-        self._call.db.limits = Limits(stream_node_max_entries=node_entries)
+        self._client = self._node.new_client(1)
+        self._client.db.limits = Limits(stream_node_max_entries=node_entries)
 
     def run(self, name: bytes, *words: bytes | int) -> bytes:
         """A command whose key is the stream; XGROUP CREATE has it behind its subcommand."""
@@ -26,18 +22,17 @@ class Maker:
         assert command is not None
         encoded = [word if isinstance(word, bytes) else b"%d" % word for word in words]
         argv = [*name.split(b"|"), b"s", *encoded]
-        reply: bytes = command.run(self._call, argv)
-        return reply
+        return self._node.dispatcher.run_within(self._client, command, argv)
 
     def read(self, group: bytes, consumer: bytes, count: int) -> None:
         """Delivers entries to a consumer."""
         command = self._node.table.find(b"XREADGROUP")
         assert command is not None
         words = [b"XREADGROUP", b"GROUP", group, consumer, b"COUNT", b"%d" % count, b"STREAMS", b"s", b">"]
-        command.run(self._call, words)
+        self._node.dispatcher.run_within(self._client, command, words)
 
     @property
     def stream(self) -> Stream:
-        value = self._call.peek(b"s")
+        value = self._client.peek(b"s")
         assert isinstance(value, Stream)
         return value

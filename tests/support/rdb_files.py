@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
-from node.engine.keyspace.slots import Slots
 from node.engine.keyspace.partition import Table
+from node.engine.keyspace.slots import Slots
 from node.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, RdbWriter, Usage
 from node.rdb.value import STRING, Value, write_value
 

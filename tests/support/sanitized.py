@@ -50,7 +50,7 @@ code is several times faster.
 
 RUNS: dict[Allocator, list[str]] = {
     "malloc": ["tests/compat", "tests/random"],
-    "pages": ["tests/node/engine"],
+    "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
 }
 
 
@@ -128,7 +128,7 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
 def main(arguments: list[str]) -> int:
     """Fails if a test fails, or if a sanitizer reports anything, even in a process that no test misses."""
     _build("address", ())
-    self_test = [PYTHON, "-m", "pytest", "tests/node/compiled/test_bounds.py"]
+    self_test = [PYTHON, "-m", "pytest", "tests/node/engine/test_bounds.py"]
     status = 0 if arguments else subprocess.run(self_test, cwd=ROOT, check=False).returncode
     with tempfile.TemporaryDirectory() as directory:
         for allocator, tests in RUNS.items():

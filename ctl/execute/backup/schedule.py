@@ -18,10 +18,10 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, StoppedByUserError
-from ctl.execute.backup.take import Ask, take_backup
 from ctl.execute.backup.files import partial_directory, remove_abandoned, verify
 from ctl.execute.backup.series import drop_files, is_here, locked, read_all, remove, write_record
 from ctl.execute.backup.store import Store
+from ctl.execute.backup.take import Ask, take_backup
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.restore.trial import try_restore

@@ -10,11 +10,11 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.doctor import examination_of
-from ctl.execute.slots.estimate import slot_stats
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.hot_keys import track
 from ctl.execute.inspection import inspection_of
+from ctl.execute.slots.estimate import slot_stats
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.hot_spots import LISTED, BusySlot, CostlyKey, SlotLoads, busiest_slots, costliest
 from ctl.snapshot import ClusterSnapshot, Member

@@ -14,8 +14,8 @@ from typing import Protocol
 
 from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.local.keep import keep
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.keep import keep
 from ctl.execute.local.processes import send_signal
 from ctl.execute.restart import local_node, run_command, start_again
 from ctl.plan.drill import Drill

@@ -18,13 +18,13 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute.backup.take import Meter
 from ctl.execute.backup.files import READ_BYTES
 from ctl.execute.backup.rdb import Cutter, Entry, Item
-from ctl.execute.importing.run import GO_ON, Order
+from ctl.execute.backup.take import Meter
 from ctl.execute.importing.apply import Applier, key_table
-from ctl.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
+from ctl.execute.importing.run import GO_ON, Order
 from ctl.execute.restore.load import Functions, Loader, Reading
+from ctl.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
 from ctl.plan.backup import MANIFEST, Transfer
 from ctl.plan.findings.finding import count
 from ctl.plan.import_ import FOR_ALL, IGNORED, Argv, Contents, Origin, Part, database, databases

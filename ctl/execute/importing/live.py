@@ -21,15 +21,15 @@ from typing import IO
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.backup.take import Meter, naming
 from ctl.execute.backup.files import READ_BYTES
 from ctl.execute.backup.link import Link, open_link
+from ctl.execute.backup.take import Meter, naming
 from ctl.execute.fleet import Fleet, concurrently, telling
-from ctl.execute.importing.run import Order, unmoved
 from ctl.execute.importing.apply import BEGIN_ANEW, Applier, FollowError, key_table
 from ctl.execute.importing.cutover import SourceWrites
-from ctl.execute.restore.run import databases_of, stoppable, target_of
+from ctl.execute.importing.run import Order, unmoved
 from ctl.execute.restore.load import Functions, Loader, Reading
+from ctl.execute.restore.run import databases_of, stoppable, target_of
 from ctl.plan.backup import Transfer
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.import_ import Keys, Origin

@@ -19,17 +19,17 @@ from functools import partial
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.backup.take import Meter, naming
 from ctl.execute.backup.link import open_link
 from ctl.execute.backup.rdb import Entry, Library
+from ctl.execute.backup.take import Meter, naming
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import NO_PASSWORD, gather, hint_for, refused
 from ctl.execute.importing.apply import key_table
 from ctl.execute.importing.cutover import refusing, replicas_of
 from ctl.execute.importing.rare import count_rare, rare_at
-from ctl.execute.restore.run import Into, databases_of, stoppable, target_of
 from ctl.execute.restore.load import Functions, Loader, Reading, libraries_in
+from ctl.execute.restore.run import Into, databases_of, stoppable, target_of
 from ctl.plan.backup import Transfer, changed, choose_sources
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.import_ import Keys, Mode, Origin, plan_import

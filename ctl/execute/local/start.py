@@ -7,9 +7,9 @@ from collections.abc import Sequence
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.local import cluster as local
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, gather_only
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.versions import note_versions
 from ctl.plan.create import meet_command

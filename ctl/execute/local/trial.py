@@ -18,14 +18,14 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, RevertedError
-from ctl.execute.local import cluster as local
-from ctl.execute.backup.take import naming
 from ctl.execute.backup.files import READ_BYTES
 from ctl.execute.backup.link import open_link
 from ctl.execute.backup.rdb import Cutter, Entry
-from ctl.execute.local.keep import keep
+from ctl.execute.backup.take import naming
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.growth import next_port
+from ctl.execute.local.keep import keep
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.node_files import copy_data, data_files, read_directives, translate, users_file
 from ctl.execute.site import Site

@@ -16,8 +16,8 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
-from ctl.execute.backup.take import Meter
 from ctl.execute.backup.files import READ_BYTES
+from ctl.execute.backup.take import Meter
 from ctl.execute.databases import database_count
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather

@@ -26,10 +26,10 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
-from ctl.execute.local import cluster as local
-from ctl.execute.backup.take import Meter
 from ctl.execute.backup.rdb import Cutter, Entry
+from ctl.execute.backup.take import Meter
 from ctl.execute.fleet import Credentials, Fleet, concurrently, telling
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.ports import Use, choose_base_port

@@ -7,12 +7,12 @@ from dataclasses import replace
 import trio
 
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.local import cluster as local
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
-from ctl.execute.local.keep import keep
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.growth import common_directives, copy_users, end_node, next_port, pattern
+from ctl.execute.local.keep import keep
 from ctl.execute.local.node_conf import Watching, quoted, render_sentinel, render_server
 from ctl.execute.sentinel.gather import NOT_ONE, Party, ask_sentinel, reason_of
 from ctl.execute.sentinel.settle import until_settled

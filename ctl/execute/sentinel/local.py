@@ -10,15 +10,15 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute.local import cluster as local
-from ctl.execute.local import ports
 from ctl.execute.create import choose_ports, credentials_of, ip_of, or_give_up, refuse_existing
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.local import cluster as local
+from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, Watching, render_sentinel, render_server
+from ctl.execute.local.versions import note_versions
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.sentinel.settle import LOOK_EVERY_S, until_settled
-from ctl.execute.local.versions import note_versions
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinels import SentinelSnapshot
 from ctl.snapshot import Address, parse_info

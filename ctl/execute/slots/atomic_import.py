@@ -14,6 +14,8 @@ from contextlib import suppress
 import trio
 
 from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import refused
 from ctl.execute.slots.atomic_move import (
     LOOK_EVERY_S,
     AtomicMover,
@@ -23,8 +25,6 @@ from ctl.execute.slots.atomic_move import (
     slots_of,
     with_cause,
 )
-from ctl.execute.fleet import Fleet
-from ctl.execute.gather import refused
 from ctl.execute.slots.slot_move import Route
 from ctl.snapshot import Address
 from gossip.slots import SlotSet

@@ -14,10 +14,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ctl.errors import UnreachableError
-from ctl.execute.slots.atomic_import import mover_class
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
+from ctl.execute.slots.atomic_import import mover_class
 from ctl.plan.change import Move
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SLOT_COUNT, SlotSet

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Literal
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.slots.estimate import Loads, count_keys, mean_key_bytes, slot_stats
 from ctl.execute.fleet import Fleet
+from ctl.execute.slots.estimate import Loads, count_keys, mean_key_bytes, slot_stats
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SlotSet
 from node.resp.client import LinkError

@@ -15,11 +15,11 @@ from functools import partial
 import trio
 
 from ctl.errors import UnreachableError
+from ctl.execute.fleet import concurrently
+from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
-from ctl.execute.fleet import concurrently
-from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed, groups, route_between
 from ctl.plan.change import Move
 from ctl.plan.progress import Progress

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ctl.errors import CtlError
-from ctl.execute.slots.estimate import costs_of
 from ctl.execute.fleet import Fleet
+from ctl.execute.slots.estimate import costs_of
 from ctl.execute.slots.slot_move import Command
 from ctl.execute.steps import view_of
 from ctl.plan.change import Attach, Move, Step

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from gossip.sentinel.messages import HELLO_CHANNEL, Question
 from gossip.sentinel.model import Address, Instance
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.commands.sentinel_mode.shared import bytes_of, find_master, subcommand, text_of
 from node.observe.info import Info
 from node.registry.args import NOT_INTEGER, integer
@@ -27,7 +28,6 @@ from node.resp.encode import ONE, array, bulk, bulks, simple
 from node.resp.encode import integer as number
 from node.sentinel.service import Sentinels
 from node.sentinel.views import Views
-from node.client.call import Call
 
 container(
     b"SENTINEL",
@@ -39,34 +39,34 @@ container(
 )
 
 
-def _listed(sentinels: Sentinels, call: Call, instances: Iterable[Instance]) -> bytes:
+def _listed(sentinels: Sentinels, client: Client, instances: Iterable[Instance]) -> bytes:
     views = Views(sentinels.core, sentinels.now_ms())
-    return array([_described(views, call, each) for each in instances])
+    return array([_described(views, client, each) for each in instances])
 
 
-def _described(views: Views, call: Call, instance: Instance) -> bytes:
-    return call.reply.map(
+def _described(views: Views, client: Client, instance: Instance) -> bytes:
+    return client.reply.map(
         [(bulk(bytes_of(name)), bulk(bytes_of(value))) for name, value in views.fields(instance)]
     )
 
 
 @subcommand(b"MASTERS", arity=2, since="2.8.4", complexity="O(N) where N is the number of masters")
-def masters(sentinels: Sentinels, call: Call, _argv: list[bytes]) -> bytes:
+def masters(sentinels: Sentinels, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a list of monitored masters and their state."""
-    return _listed(sentinels, call, sentinels.core.state.masters.values())
+    return _listed(sentinels, client, sentinels.core.state.masters.values())
 
 
 @subcommand(b"MASTER", arity=3, since="2.8.4")
-def master(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def master(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Returns the state of a master."""
-    return _described(Views(sentinels.core, sentinels.now_ms()), call, find_master(sentinels, argv[2]))
+    return _described(Views(sentinels.core, sentinels.now_ms()), client, find_master(sentinels, argv[2]))
 
 
 @subcommand(b"REPLICAS", arity=3, since="5.0.0", complexity="O(N) where N is the number of replicas")
-def replicas(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def replicas(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Returns a list of the monitored replicas of a master."""
     found = find_master(sentinels, argv[2]).replicas.values()
-    return _listed(sentinels, call, [each for each in found if each.announced])
+    return _listed(sentinels, client, [each for each in found if each.announced])
 
 
 @subcommand(
@@ -77,28 +77,28 @@ def replicas(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
     deprecated_since="5.0.0",
     replaced_by="`SENTINEL REPLICAS`",
 )
-def slaves(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def slaves(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Returns a list of the monitored replicas of a master."""
-    return replicas(sentinels, call, argv)
+    return replicas(sentinels, client, argv)
 
 
 @subcommand(b"SENTINELS", arity=3, since="2.8.4", complexity="O(N) where N is the number of Sentinels")
-def others(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def others(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Returns a list of the other sentinels that watch a master."""
-    return _listed(sentinels, call, find_master(sentinels, argv[2]).peers.values())
+    return _listed(sentinels, client, find_master(sentinels, argv[2]).peers.values())
 
 
 @subcommand(b"GET-MASTER-ADDR-BY-NAME", arity=3, since="2.8.4")
-def get_master_addr_by_name(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def get_master_addr_by_name(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Returns the address of the master with this name."""
     found = sentinels.core.state.masters.get(text_of(argv[2]))
     if found is None:
-        return call.reply.null_array
+        return client.reply.null_array
     return bulks([bytes_of(sentinels.core.shown(found.address)), b"%d" % found.address.port])
 
 
 @subcommand(b"IS-MASTER-DOWN-BY-ADDR", arity=6, since="2.8.4")
-def is_master_down_by_addr(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def is_master_down_by_addr(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Reports whether this sentinel sees a master as down, and votes for a leader if asked."""
     port, epoch = integer(argv[3], NOT_INTEGER), integer(argv[4], NOT_INTEGER)
     candidate = "" if argv[5] == b"*" else text_of(argv[5])
@@ -108,7 +108,7 @@ def is_master_down_by_addr(sentinels: Sentinels, _call: Call, argv: list[bytes])
 
 
 @subcommand(b"MYID", arity=2, since="6.2.0")
-def myid(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
+def myid(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the id of this sentinel."""
     return bulk(sentinels.run_id.encode())
 
@@ -117,7 +117,7 @@ def myid(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
     b"PUBLISH", arity=3, group="sentinel", since="2.0.0", among=FOR_SENTINELS, needs=Sentinels,
     flags=PUBSUB | LOADING | STALE | FAST, complexity="O(1)",
 )  # fmt: skip
-def publish(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def publish(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Takes the hello message of another sentinel."""
     if argv[1] != HELLO_CHANNEL.encode():
         raise CommandError(b"ERR Only HELLO messages are accepted by Sentinel instances.")
@@ -130,7 +130,7 @@ def publish(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
     among=FOR_SENTINELS, needs=Sentinels,
     categories=["admin", "dangerous"], complexity="O(1)",
 )  # fmt: skip
-def role(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
+def role(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the word sentinel, and the names of all masters that it watches."""
     names = [bytes_of(name) for name in sentinels.core.state.masters]
     return array([bulk(b"sentinel"), bulks(names)])
@@ -140,13 +140,13 @@ def role(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
     b"INFO", arity=-1, group="sentinel", since="1.0.0", among=FOR_SENTINELS, flags=LOADING | STALE,
     categories=("dangerous",), complexity="O(1)", needs=Info,
 )  # fmt: skip
-def info(info: Info, call: Call, argv: list[bytes]) -> bytes:
+def info(info: Info, client: Client, argv: list[bytes]) -> bytes:
     """Returns the sentinel's state and statistics, in sections."""
-    return call.reply.verbatim(info.text(argv[1:]))
+    return client.reply.verbatim(info.text(argv[1:]))
 
 
 @subcommand(b"CKQUORUM", arity=3, since="2.8.4")
-def ckquorum(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def ckquorum(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Checks whether enough sentinels are up to declare a master down and to replace it."""
     with sentinels.order():
         usable, for_quorum, for_majority = sentinels.core.check_quorum(text_of(argv[2]))
@@ -161,7 +161,7 @@ def ckquorum(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"INFO-CACHE", arity=-3, since="3.2.0", complexity="O(N) where N is the number of instances")
-def info_cache(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def info_cache(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Returns the last INFO of masters and of their replicas, and how old it is."""
     masters = [sentinels.core.state.masters.get(text_of(name)) for name in argv[2:]]
     now_ms = sentinels.now_ms()
@@ -172,7 +172,7 @@ def info_cache(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
             text = sentinels.info_texts.get(server.link.id)
             age_ms = now_ms - server.info_ms if server.info_ms else 0
             cached.append(
-                array([number(age_ms), call.reply.optional(None if text is None else bytes_of(text))])
+                array([number(age_ms), client.reply.optional(None if text is None else bytes_of(text))])
             )
         told.append((bulk(bytes_of(each.name)), array(cached)))
-    return call.reply.map(told)
+    return client.reply.map(told)

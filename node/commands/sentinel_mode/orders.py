@@ -12,6 +12,8 @@ from gossip.sentinel.model import NO_FAILURE, Failure
 from gossip.sentinel.settings import MasterSettings, Periods
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
+from node.client.blocks import Block
+from node.client.client import Client
 from node.client.registry import Clients
 from node.commands.sentinel_mode.shared import bytes_of, find_master, subcommand, text_of
 from node.config.config import Config
@@ -20,8 +22,6 @@ from node.registry.spec import ADMIN, FOR_SENTINELS, command
 from node.resp.encode import OK, array, bulk, bulks, error, simple
 from node.resp.encode import integer as number
 from node.sentinel.service import Sentinels
-from node.client.call import Call
-from node.client.session import Block
 from node.values.glob import compile_glob
 
 _LOOKUP_MS = 5_000
@@ -42,7 +42,7 @@ _CONFIG_USAGE = b"ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> a
     b"SENTINEL|MONITOR", arity=6, group="sentinel", since="2.8.4", flags=ADMIN, among=FOR_SENTINELS,
     needs=(Sentinels, Clients), complexity="O(1)", waits=True,
 )  # fmt: skip
-def monitor(sentinels: Sentinels, clients: Clients, call: Call, argv: list[bytes]) -> bytes | Block:
+def monitor(sentinels: Sentinels, clients: Clients, client: Client, argv: list[bytes]) -> bytes | Block:
     """Starts to watch a master."""
     name, host = text_of(argv[2]), text_of(argv[3])
     quorum, port = parse_integer(argv[5]), parse_integer(argv[4])
@@ -58,7 +58,7 @@ def monitor(sentinels: Sentinels, clients: Clients, call: Call, argv: list[bytes
         raise CommandError(b"ERR A master's name must not contain commas, spaces or control characters")
     address = sentinels.names.find(host, port)
     if address is None:
-        return _wait_for_name(sentinels, clients, call, host)
+        return _wait_for_name(sentinels, clients, client, host)
     periods = sentinels.core.state.periods
     settings = MasterSettings(
         quorum=quorum,
@@ -70,27 +70,26 @@ def monitor(sentinels: Sentinels, clients: Clients, call: Call, argv: list[bytes
     return OK
 
 
-def _wait_for_name(sentinels: Sentinels, clients: Clients, call: Call, host: str) -> Block:
+def _wait_for_name(sentinels: Sentinels, clients: Clients, client: Client, host: str) -> Block:
     """Blocks the request until the DNS lookup finishes, then retries it. Raises CommandError if no lookup was
     started or the host is unknown.
     """
-    session = call.session
 
     def go_on() -> None:
-        if session.blocked is block:
-            clients.end_block(session)
-            session.transport.resume()
+        if client.blocked is block:
+            clients.end_block(client)
+            client.resume()
             sentinels.settle()
 
     if not sentinels.names.wait(host, go_on):
         raise CommandError(_BAD_HOST)
-    deadline_ms = call.now_ms + _LOOKUP_MS
+    deadline_ms = client.now_ms + _LOOKUP_MS
     block = Block(b"name", deadline_ms, lambda: error(_BAD_HOST), lambda: None, retry=True)
     return block
 
 
 @subcommand(b"REMOVE", arity=3, since="2.8.4")
-def remove(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def remove(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Stops monitoring a master."""
     with sentinels.order() as now_ms:
         sentinels.core.remove(text_of(argv[2]), now_ms)
@@ -98,7 +97,7 @@ def remove(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"RESET", arity=3, since="2.8.4", complexity="O(N) where N is the number of monitored masters")
-def reset(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def reset(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Forgets the replicas, the sentinels and the fail-over of all masters whose name matches."""
     matches = compile_glob(argv[2])
     names = [name for name in sentinels.core.state.masters if matches(bytes_of(name))]
@@ -108,7 +107,7 @@ def reset(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"FAILOVER", arity=3, since="2.8.4")
-def failover(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def failover(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Forces a fail-over, even if the master is healthy."""
     with sentinels.order() as now_ms:
         sentinels.core.failover(text_of(argv[2]), now_ms)
@@ -116,7 +115,7 @@ def failover(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"FLUSHCONFIG", arity=2, since="2.8.4")
-def flushconfig(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
+def flushconfig(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
     """Rewrites the configuration file."""
     with sentinels.order() as now_ms:
         sentinels.core.flush_config(now_ms)
@@ -129,7 +128,7 @@ def flushconfig(sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"SET", arity=-5, since="2.8.4")
-def set_(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def set_(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Changes the configuration of a master: all of the options, or none."""
     before = find_master(sentinels, argv[2]).settings
     settings = replace(before, renamed_commands=dict(before.renamed_commands))
@@ -165,19 +164,19 @@ def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, words: I
     b"SENTINEL|CONFIG", arity=-3, group="sentinel", since="6.2.0", flags=ADMIN, among=FOR_SENTINELS,
     needs=(Sentinels, Config), complexity="O(N) when N is the number of parameters",
 )  # fmt: skip
-def config(sentinels: Sentinels, directives: Config, call: Call, argv: list[bytes]) -> bytes:
+def config(sentinels: Sentinels, directives: Config, client: Client, argv: list[bytes]) -> bytes:
     """Reads or changes the settings of this sentinel."""
     what = argv[2].lower()
     if what == b"get" and len(argv) == 4 and argv[3].lower().startswith(b"tls-"):
-        return call.reply.map([(bulk(name), bulk(value)) for name, value in directives.get([argv[3]])])
+        return client.reply.map([(bulk(name), bulk(value)) for name, value in directives.get([argv[3]])])
     if what == b"set" and len(argv) > 3 and len(argv) % 2 and all(map(_is_certificate_file, argv[3::2])):
         directives.set_many(list(zip(argv[3::2], argv[4::2], strict=True)), is_loading=False)
-        return flushconfig(sentinels, call, argv)
+        return flushconfig(sentinels, client, argv)
     if what == b"get" and len(argv) == 4:
         matches = compile_glob(argv[3], nocase=True)
         names = [name for name in GLOBAL_SETTINGS if matches(name.encode())]
         found = [(name, value_of(sentinels.core.settings, name)) for name in names]
-        return call.reply.map([(bulk(name.encode()), bulk(bytes_of(value))) for name, value in found])
+        return client.reply.map([(bulk(name.encode()), bulk(bytes_of(value))) for name, value in found])
     if what == b"set" and len(argv) > 3 and len(argv) % 2:
         _set_globals(sentinels, [text_of(word) for word in argv[3:]])
         return OK
@@ -210,13 +209,13 @@ def _set_globals(sentinels: Sentinels, words: list[str]) -> None:
 
 
 @subcommand(b"DEBUG", arity=-2, since="7.0.0", complexity="O(N) where N is the number of parameters")
-def debug(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
+def debug(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     """Reads or changes the periods and time-outs of this sentinel, in milliseconds."""
     periods = sentinels.core.state.periods
     names = {field.name.replace("_", "-").encode(): field.name for field in fields(Periods)}
     if len(argv) == 2:
         told = [(bulk(name.upper()), bulk(b"%d" % getattr(periods, at))) for name, at in names.items()]
-        return call.reply.map(told)
+        return client.reply.map(told)
     wanted: dict[str, int] = {}
     for at in range(2, len(argv), 2):
         name, value = names.get(argv[at].lower()), argv[at + 1 : at + 2]
@@ -236,7 +235,7 @@ def debug(sentinels: Sentinels, call: Call, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"SIMULATE-FAILURE", arity=-3, since="3.2.0")
-def simulate_failure(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> bytes:
+def simulate_failure(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this sentinel crash during the next fail-over that it leads."""
     kinds = {failure.name.lower().replace("_", "-").encode(): failure for failure in Failure if failure.name}
     wanted = NO_FAILURE
@@ -252,7 +251,7 @@ def simulate_failure(sentinels: Sentinels, _call: Call, argv: list[bytes]) -> by
 
 
 @subcommand(b"PENDING-SCRIPTS", arity=2, since="2.8.4")
-def pending_scripts(sentinels: Sentinels, call: Call, _argv: list[bytes]) -> bytes:
+def pending_scripts(sentinels: Sentinels, client: Client, _argv: list[bytes]) -> bytes:
     """Lists the running and scheduled scripts."""
     now_ms = sentinels.now_ms()
     told = []
@@ -260,7 +259,7 @@ def pending_scripts(sentinels: Sentinels, call: Call, _argv: list[bytes]) -> byt
         runs = job.started_ms != 0
         took_ms = now_ms - job.started_ms if runs else max(0, job.due_ms - now_ms)
         told.append(
-            call.reply.map(
+            client.reply.map(
                 [
                     (bulk(b"argv"), bulks([bytes_of(word) for word in job.argv])),
                     (bulk(b"flags"), bulk(b"running" if runs else b"scheduled")),
@@ -274,7 +273,7 @@ def pending_scripts(sentinels: Sentinels, call: Call, _argv: list[bytes]) -> byt
 
 
 @subcommand(b"HELP", arity=2, since="6.2.0")
-def help_(_sentinels: Sentinels, _call: Call, _argv: list[bytes]) -> bytes:
+def help_(_sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply("SENTINEL", _HELP)
 

@@ -202,7 +202,8 @@ UPDATES = [key_at(1, RW | UPDATE)]
 DELETES = [key_at(1, RW | DELETE)]
 
 compiled(
-    engine_handler(arset), b"ARSET", "Sets consecutive elements of an array, starting at an index; returns how many indices were empty.",
+    engine_handler(arset), b"ARSET",
+    "Sets consecutive elements of an array, starting at an index; returns how many indices were empty.",
     arity=-4, flags=WRITE | DENYOOM | FAST, keys=UPDATES, complexity="O(M), M: elements given", **OF_ARRAYS,
 )
 compiled(
@@ -235,7 +236,8 @@ compiled(
     arity=2, flags=READONLY | FAST, keys=READS, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
-    engine_handler(ardel), b"ARDEL", "Removes the elements of an array at the given indices; removes the key if the array becomes empty.",
+    engine_handler(ardel), b"ARDEL",
+    "Removes the elements of an array at the given indices; removes the key if the array becomes empty.",
     arity=-3, flags=WRITE | FAST, keys=DELETES, complexity="O(M), M: indices given", **OF_ARRAYS,
 )
 compiled(

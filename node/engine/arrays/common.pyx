@@ -16,7 +16,7 @@ from node.engine.streams.ids cimport write_unsigned
 
 
 cdef int read_array(Request request, Key* key, int arg) noexcept nogil:
-    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED if it is not an array."""
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or FAILED if it is not an array."""
     request.read(key, arg)
     return of_type(request, key, is_array)
 

@@ -25,7 +25,7 @@ from node.engine.files.reading cimport (
     Input, read_length, read_string, reply_error, skip_bytes, skip_strings,
 )
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.lists.runs cimport Item
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport VALUE

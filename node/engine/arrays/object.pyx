@@ -10,7 +10,7 @@ from node.engine.arrays.value cimport (
     NO_INDEX, SMALL_ARRAY, Walk, array_cursor, array_length, big_array, check_slices, is_array, next_element,
     open_walk, remove_elements, set_cursor, set_elements,
 )
-from node.engine.keyspace.database cimport Limits, limits_of
+from node.engine.limits cimport Limits, limits_of
 from node.engine.lists.runs cimport Item
 from node.engine.records cimport is_big, new_record
 from node.engine.request cimport Key

@@ -158,7 +158,8 @@ cdef int arlastitems(Request request) noexcept nogil:
 
 
 compiled(
-    engine_handler(arinsert), b"ARINSERT", "Inserts elements into an array after the last inserted element; returns the last index written.",
+    engine_handler(arinsert), b"ARINSERT",
+    "Inserts elements into an array after the last inserted element; returns the last index written.",
     arity=-3, flags=WRITE | DENYOOM | FAST, keys=UPDATES, complexity="O(M), M: elements given", **OF_ARRAYS,
 )
 compiled(
@@ -170,11 +171,13 @@ compiled(
     arity=3, flags=WRITE | FAST, keys=UPDATES, complexity="O(1)", **OF_ARRAYS,
 )
 compiled(
-    engine_handler(arring), b"ARRING", "Inserts elements into an array used as a ring buffer of a given size; returns the last index written.",
+    engine_handler(arring), b"ARRING",
+    "Inserts elements into an array used as a ring buffer of a given size; returns the last index written.",
     arity=-4, flags=WRITE | DENYOOM, keys=UPDATES,
     complexity="O(M), M: elements given; O(N + M) when the ring is resized", **OF_ARRAYS,
 )
 compiled(
-    engine_handler(arlastitems), b"ARLASTITEMS", "Returns the most recently inserted elements, oldest first, or newest first with REV.",
+    engine_handler(arlastitems), b"ARLASTITEMS",
+    "Returns the most recently inserted elements, oldest first, or newest first with REV.",
     arity=-3, flags=READONLY, keys=READS, complexity="O(M), M: elements returned", **OF_ARRAYS,
 )

@@ -4,7 +4,7 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.arrays.cells cimport Cells, Words, cells_at, position_at
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.lists.runs cimport Item, read_before, read_text
 from node.engine.records cimport KIND, OTHER, TYPE, big_value, is_big, value_bytes, value_of
 from node.engine.request cimport Key

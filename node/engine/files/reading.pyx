@@ -6,7 +6,7 @@ in `wrong`. No length is trusted until its bytes have arrived.
 """
 
 from node.engine.files.lzf cimport EXPANSION_MAX, unpack
-from node.compiled.rdb cimport INT8, INT32, LENGTH_32, LENGTH_64, LZF
+from node.engine.files.codes cimport INT8, INT32, LENGTH_32, LENGTH_64, LZF
 from node.engine.buffer cimport reserve
 from node.engine.numbers cimport write_integer
 

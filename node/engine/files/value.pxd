@@ -4,7 +4,7 @@ from libc.stdint cimport uint64_t
 
 from node.engine.buffer cimport Buffer
 from node.engine.files.reading cimport Input
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.values cimport Loaded, Saving
 
 cdef enum:

@@ -12,7 +12,7 @@ from node.engine.files.listpacks cimport Text, put_bytes
 from node.engine.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.files.reading cimport EMPTY, read_string
 from node.engine.files.writing cimport write_integer_string, write_string
-from node.engine.keyspace.database cimport limits_of
+from node.engine.limits cimport limits_of
 from node.engine.memory cimport free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport (

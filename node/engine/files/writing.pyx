@@ -6,7 +6,7 @@ from libc.string cimport memmove
 
 from node.engine.files.listpacks cimport put_bytes
 from node.engine.files.lzf cimport MIN_LENGTH, pack
-from node.compiled.rdb cimport INT8, INT16, INT32, LENGTH_32, LENGTH_64, LZF
+from node.engine.files.codes cimport INT8, INT16, INT32, LENGTH_32, LENGTH_64, LZF
 from node.engine.buffer cimport append, reserve
 from node.engine.numbers cimport parse_integer, write_integer
 

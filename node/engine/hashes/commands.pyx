@@ -51,7 +51,7 @@ cdef enum:
 
 
 cdef int _set(Request request, const char* wrong_count) noexcept nogil:
-    """Stores the request's fields and values; returns how many are new, or REFUSED."""
+    """Stores the request's fields and values; returns how many are new, or FAILED."""
     cdef Key key
     cdef int arg, added = 0, pairs = request.argc // 2 - 1, found
     cdef size_t longest = 0
@@ -541,10 +541,13 @@ compiled(
     arity=3, since="3.2.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_HASHES,
 )
 compiled(
-    engine_handler(hgetall), b"HGETALL", "Returns all fields of a hash with their values.", complexity="O(N), N: fields of the hash", **ALL,
+    engine_handler(hgetall), b"HGETALL", "Returns all fields of a hash with their values.", complexity="O(N), N: fields of the hash",
+    **ALL,
 )
 compiled(engine_handler(hkeys), b"HKEYS", "Returns all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
-compiled(engine_handler(hvals), b"HVALS", "Returns the values of all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL)
+compiled(
+    engine_handler(hvals), b"HVALS", "Returns the values of all fields of a hash.", complexity="O(N), N: fields of the hash", **ALL
+)
 compiled(
     engine_handler(hscan), b"HSCAN", "Returns a batch of a hash's fields with their values, and the cursor for the next call.",
     arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",

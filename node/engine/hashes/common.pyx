@@ -27,7 +27,7 @@ cdef const char* NO_FIELDS = b"\0\0\0\0"
 
 
 cdef int read_hash(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
-    """Looks up the hash in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type.
+    """Looks up the hash in argument `arg` for reading: FOUND, MISSING, or FAILED for another type.
 
     Fields that expire by `hidden_ms` are hidden from the command; 0: there are none.
     """
@@ -56,12 +56,11 @@ cdef int _expire(Request request, Key* key, int arg, int64_t* hidden_ms) noexcep
         named = ()
         if hidden_ms == NULL:
             named = [PyBytes_FromStringAndSize(request.argv[at], request.sizes[at]) for at in range(arg + 1, request.argc)]
-        if request.db.expire_fields(
+        request.db.expire_fields(
             PyBytes_FromStringAndSize(key.name, key.size), key.slot, request.now_ms, EXPIRED_AT_ONCE_MAX, named
-        ):
-            request.has_expired = True
-        if hidden_ms != NULL:
-            hidden_ms[0] = request.db.fields_ms(request.now_ms)
+        )
+    if hidden_ms != NULL:
+        hidden_ms[0] = request.db.fields_ms(request.now_ms)
     if not request.find(key, arg):
         return MISSING
     if hidden_ms != NULL and not 0 < next_deadline(key.record) <= hidden_ms[0]:

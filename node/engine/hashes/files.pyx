@@ -26,7 +26,7 @@ from node.engine.hashes.value cimport (
     open_cursor, order_expiries,
 )
 from node.engine.items cimport item_bytes, write_item
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.memory cimport allocate, free
 from node.engine.numbers cimport parse_integer
 from node.engine.records cimport STRING, VALUE, is_big, new_record

@@ -10,7 +10,7 @@ from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
     next_deadline, next_due, next_field, open_cursor, remove_field, set_field, set_field_expiry,
 )
-from node.engine.keyspace.database cimport Limits, limits_of
+from node.engine.limits cimport Limits, limits_of
 from node.engine.records cimport is_big, new_record
 from node.engine.request cimport Key
 from node.engine.table cimport find, hash_of, record_at

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
 from node.engine.items cimport LONG_ITEM, read_item, skip_item
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.records cimport (
     KIND, PACKED, TIMED, TYPE, big_value, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of,
 )

@@ -109,7 +109,7 @@ cdef int freq(Request request) noexcept nogil:
 
 
 cdef int _rename(Request request, bint replace) noexcept nogil:
-    """Returns whether the key was renamed, or REFUSED if it does not exist."""
+    """Returns whether the key was renamed, or FAILED if it does not exist."""
     cdef Key source, target
     cdef const char* type_before
     cdef bint is_there
@@ -152,14 +152,6 @@ cdef bint _database(Request request, int arg, const char* refusal, int* index) n
     return True
 
 
-cdef bint _is_for_python(Request request, int index) noexcept nogil:
-    """The data plane propagates all of a transaction or script in one database. That would be the wrong one
-    for a key that is found expired in database `index`.
-    """
-    request.waits = request.in_unit and not request.can_wait and index != request.db.index
-    return request.waits
-
-
 cdef int move(Request request) noexcept nogil:
     cdef Key source, target
     cdef int to, index = request.db.index
@@ -170,8 +162,6 @@ cdef int move(Request request) noexcept nogil:
         return 0
     if to == index:
         return request.reply_error(SAME_OBJECT)
-    if _is_for_python(request, to):
-        return 0
     if not request.find(&source, 1):
         return request.reply_integer(0)
     request.select(to)
@@ -205,8 +195,6 @@ cdef int copy(Request request) noexcept nogil:
         arg += 1
     if to == index and request.sizes[1] == request.sizes[2] and not memcmp(request.argv[1], request.argv[2], request.sizes[1]):
         return request.reply_error(SAME_OBJECT)
-    if _is_for_python(request, to):
-        return 0
     if not request.read(&source, 1):
         return request.reply_integer(0)
     if not request.has_memory(big_bytes(source.record)):
@@ -279,7 +267,8 @@ for _handler, _name, _summary, _since in (
     (engine_handler(encoding), b"OBJECT|ENCODING", "Returns how the value of a key is stored.", "2.2.3"),
     (engine_handler(refcount), b"OBJECT|REFCOUNT", "Returns the number of references to the value of a key.", "2.2.3"),
     (engine_handler(idletime), b"OBJECT|IDLETIME", "Returns the number of seconds since a key was last used.", "2.2.3"),
-    (engine_handler(freq), b"OBJECT|FREQ", "Returns how often a key is used, as a logarithmic counter that decays over time.", "4.0.0"),
+    (engine_handler(freq), b"OBJECT|FREQ", "Returns how often a key is used, as a logarithmic counter that decays over time.",
+     "4.0.0"),
 ):
     compiled(
         _handler, _name, _summary, arity=3, since=_since, flags=READONLY, keys=[key_at(2, RO)], complexity="O(1)",

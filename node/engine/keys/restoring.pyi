@@ -4,6 +4,6 @@ from typing import Any
 PAYLOAD_BYTES_AT_ONCE: int
 
 def restore_with(
-    run: Callable[..., Any], call: Any, argv: list[bytes], value: object, portable: bytes
+    run: Callable[..., Any], client: Any, argv: list[bytes], value: object, portable: bytes
 ) -> bytes: ...
 def told_use() -> tuple[int | None, int | None]: ...

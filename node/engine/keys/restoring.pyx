@@ -261,13 +261,13 @@ cdef char* _record_of(value) except NULL:
     return new_record(NULL, 0, VALUE, <const char*> &string, sizeof(string), 0, NULL)
 
 
-def restore_with(run, call, list argv not None, value not None, bytes portable not None):
+def restore_with(run, client, list argv not None, value not None, bytes portable not None):
     """Reruns a waiting RESTORE with its loaded value. `portable` is a payload that every server can read."""
     _ready.record = _record_of(value)
     _ready.portable.start, _ready.portable.size = PyBytes_AS_STRING(portable), PyBytes_GET_SIZE(portable)
     _ready.is_other = portable is not argv[3]
     try:
-        return run(call, argv)
+        return run(client, argv)
     finally:
         free_record(_ready.record)
         _ready.record = NULL

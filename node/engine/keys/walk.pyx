@@ -22,11 +22,11 @@ from node.engine.memory cimport free
 from node.engine.numbers cimport write_integer
 from node.engine.random cimport below, next_random
 from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
-from node.engine.request cimport Key, Request
+from node.engine.request cimport Request
 from node.engine.scan cimport (
     Records, Scan, is_wanted, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor, scan_table,
 )
-from node.engine.table cimport Table, following, hash_of, random_record
+from node.engine.table cimport hash_of, Table, following, hash_of, random_record
 from node.engine.values cimport type_name
 
 from node.registry.keyspec import KeyFlag, key as key_at
@@ -50,12 +50,9 @@ cdef bint _is_over(Request request, const char* record) noexcept nogil:
 
 cdef bint _is_gone(Request request, char* record) noexcept nogil:
     """Whether the key has expired; if so, it is deleted or hidden now."""
-    cdef Key key
-    if not _is_over(request, record):
-        return False
-    key.name, key.size, key.record = key_of(record), key_bytes(record), record
-    key.slot = slot_of(key.name, key.size)
-    return request.expires(&key)
+    cdef const char* key = key_of(record)
+    cdef size_t size = key_bytes(record)
+    return _is_over(request, record) and request.db.expire(record, slot_of(key, size), hash_of(key, size))
 
 
 cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
@@ -244,8 +241,7 @@ cdef int keys(Request request) noexcept nogil:
     cdef bint wants_all = size == 1 and pattern[0] == c"*"
     cdef const char* record
     cdef int64_t count = 0, now_ms
-    with gil:
-        now_ms = request.db.fields_ms(request.now_ms)  # 0 for the primary's commands, which see all keys
+    now_ms = request.db.fields_ms(request.now_ms)  # 0 for the primary's commands, which see all keys
     while slot < end:
         index = place = 0
         while True:

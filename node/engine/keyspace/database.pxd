@@ -1,28 +1,21 @@
-"""A database as the engine sees it: see keyspace.pyx."""
+"""A database as the engine sees it: see database.pyx."""
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint64_t
 
+from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.slots cimport Slots
 from node.engine.keyspace.use_clock cimport UseClock
+from node.engine.limits cimport Limits
 
 
-cdef struct Limits:  # of small collections: number of entries, and bytes per entry
-    int64_t zset_entries, zset_value
-    int64_t list_entries, list_bytes  # of a listpack
-    int64_t list_shrunk_entries, list_shrunk_bytes  # at which a quicklist converts back to a listpack
-    int64_t hash_entries, hash_value
-    int64_t stream_entries, stream_bytes  # of one node
-    int64_t idmp_duration_s, idmp_entries  # for new streams: how long producer IDs are kept, and how many
-    int64_t set_ints, set_entries, set_value  # `set_ints`: entries of an intset
-    int64_t string_bytes  # of any string
-    int64_t hyperloglog_bytes  # of the sparse encoding
-    int64_t array_slice_bits  # log2 of the number of positions in a slice
-    int64_t array_sparse_max, array_sparse_min  # elements up to which a slice stays, or turns again, sparse
-    bint dump_compressed  # whether DUMP compresses strings
-    int dump_reader  # which server's format DUMP uses for hashes with field deadlines: see `Saving`
-
-
-cdef Limits limits_of(limits)
+cdef class Policy:
+    cdef public bint expires  # False on replicas: expired keys are hidden, not removed
+    cdef public bint would_expire  # what `expires` is outside import mode
+    cdef public bint active_expiry  # False after DEBUG SET-ACTIVE-EXPIRE 0: keys expire when they are touched
+    cdef public bint obeys  # while a command from the primary runs: no key counts as expired then
+    cdef public bint imports  # another server decides when keys expire: see node.server.importing
+    cdef public bint is_replica
+    cdef readonly UseClock uses
 
 
 cdef class Keyspace:
@@ -32,9 +25,18 @@ cdef class Keyspace:
     cdef public object readable  # cluster: a byte per slot, non-zero if its keys may be read here; else None
     cdef public Slots slots
     cdef public int64_t count
-    cdef public int64_t hits, misses
+    cdef public int64_t hits, misses, expired_total
+    cdef public Changes changes
+    cdef public Policy policy
     cdef public Py_ssize_t longest  # upper bound on the keys in any slot not known to be big
     cdef public object deadlines, field_deadlines
     cdef public UseClock uses  # of the node
     cdef Limits small
     cdef object _limits
+
+    cdef uint64_t* entry_of(self, const char* key, size_t size, int slot, uint64_t hashed) noexcept nogil
+    cdef void unindex(self, const char* record, int slot, uint64_t hashed) noexcept nogil
+    cdef void remove_for(self, int reason, const char* record, int slot, uint64_t hashed) noexcept nogil
+    cdef bint expire(self, const char* record, int slot, uint64_t hashed) noexcept nogil
+    cdef bint removes_at(self, int64_t deadline_ms, int64_t now_ms) noexcept nogil
+    cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil

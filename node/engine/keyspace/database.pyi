@@ -1,10 +1,23 @@
 from typing import Any
 
+from node.engine.keyspace.changes import Changes
 from node.engine.keyspace.slots import Slots
 from node.engine.keyspace.use_clock import UseClock
 from node.values.limits import Limits
 
+class Policy:
+    expires: bool
+    would_expire: bool
+    active_expiry: bool
+    obeys: bool
+    imports: bool
+    is_replica: bool
+    uses: UseClock
+
 class Keyspace:
+    changes: Changes
+    policy: Policy
+    expired_total: int
     index: int
     databases: list[Any] | None
     is_clustered: bool
@@ -18,3 +31,6 @@ class Keyspace:
     field_deadlines: Any
     uses: UseClock
     limits: Limits
+    def expire_found(self, key: bytes, slot: int) -> bool: ...
+    def expire_due(self, now_ms: int, limit: int) -> int: ...
+    def is_over(self, deadline_ms: int, now_ms: int) -> bool: ...

@@ -1,30 +1,28 @@
-# cython: language_level=3
+# cython: language_level=3, boundscheck=False, wraparound=False
 """The part of a database that every command touches. The rest is in `node.keyspace.database`."""
 
-from libc.stdint cimport INT64_MAX
+from cpython.object cimport PyObject
+
+from node.engine.crc16 cimport slot_of
+from node.engine.disposal cimport EXPIRED, because
+from node.engine.keyspace.field_expiry cimport take_expiry
+from node.engine.keyspace.key_expiry cimport KeyDeadlines, drop_key_expiry
+from node.engine.keyspace.partition cimport Table
+from node.engine.keyspace.slots cimport table_at
+from node.engine.limits cimport limits_of
+from node.engine.records cimport KIND, TIMED, VALUE, expiry_of, free_record, key_bytes, key_of
+from node.engine.table cimport find, hash_of, record_at, take
+from node.engine.values cimport part_due_ms
+
+import random
 
 
-cdef Limits limits_of(limits):
-    """Copies the limits from `node.values.limits` into a C struct."""
-    cdef Limits small
-    small.zset_entries = limits.zset_max_listpack_entries
-    small.zset_value = limits.zset_max_listpack_value
-    small.list_entries, small.list_bytes = limits.list_entries, limits.list_bytes
-    small.list_shrunk_entries, small.list_shrunk_bytes = limits.list_shrunk_entries, limits.list_shrunk_bytes
-    small.hash_entries = limits.hash_max_listpack_entries
-    small.hash_value = limits.hash_max_listpack_value
-    small.stream_entries = min(limits.stream_node_entries, INT64_MAX)
-    small.stream_bytes = limits.stream_node_bytes
-    small.idmp_duration_s, small.idmp_entries = limits.stream_idmp_duration, limits.stream_idmp_maxsize
-    small.set_ints = limits.set_max_intset_entries
-    small.set_entries = limits.set_max_listpack_entries
-    small.set_value = limits.set_max_listpack_value
-    small.string_bytes = limits.string_max_bytes
-    small.hyperloglog_bytes = limits.hll_sparse_max_bytes
-    small.array_slice_bits = limits.array_slice_size.bit_length() - 1
-    small.array_sparse_max, small.array_sparse_min = limits.array_sparse_kmax, limits.array_sparse_kmin
-    small.dump_compressed, small.dump_reader = limits.dump_compressed, limits.dump_reader
-    return small
+cdef class Policy:
+    """When keys expire, by role and settings, and the clock for their use; shared by all of a node's databases."""
+
+    def __init__(self):
+        self.expires = self.would_expire = self.active_expiry = True
+        self.uses = UseClock(random.Random())
 
 
 cdef class Keyspace:
@@ -38,3 +36,61 @@ cdef class Keyspace:
     @limits.setter
     def limits(self, limits):
         self._limits, self.small = limits, limits_of(limits)
+
+    cdef uint64_t* entry_of(self, const char* key, size_t size, int slot, uint64_t hashed) noexcept nogil:
+        """The table's entry for a key, even an expired one; NULL if there is none."""
+        cdef PyObject* table = table_at(self.slots, slot)
+        return NULL if table == NULL else find(&(<Table> table).data, key, size, hashed)
+
+    cdef void unindex(self, const char* record, int slot, uint64_t hashed) noexcept nogil:
+        """Removes a key from the indexes of key and field expiry times."""
+        if record[0] & TIMED:
+            drop_key_expiry(self.deadlines, slot)
+        if record[0] & KIND >= VALUE and part_due_ms(record):
+            take_expiry(self.field_deadlines, key_of(record), key_bytes(record), hashed)
+
+    cdef void remove_for(self, int reason, const char* record, int slot, uint64_t hashed) noexcept nogil:
+        """Removes a key that is EXPIRED or EVICTED, and records that."""
+        cdef int before = because(reason)
+        self.changes.removed(self.index, key_of(record), key_bytes(record), hashed, reason)
+        self.unindex(record, slot, hashed)
+        free_record(take(&(<Table> table_at(self.slots, slot)).data, key_of(record), key_bytes(record), hashed))
+        because(before)
+        self.count -= 1
+
+    # Expiry
+
+    cdef bint expire(self, const char* record, int slot, uint64_t hashed) noexcept nogil:
+        """Handles a key past its expiry time; returns whether it is now removed or hidden."""
+        if self.policy.obeys:
+            return False
+        if self.policy.expires:
+            self.remove_for(EXPIRED, record, slot, hashed)
+            self.expired_total += 1
+        return True
+
+    def expire_found(self, bytes key not None, int slot):
+        """Like `expire`, for Python code."""
+        cdef uint64_t hashed = hash_of(key, len(key))
+        return self.expire(record_at(self.entry_of(key, len(key), slot, hashed)), slot, hashed)
+
+    def expire_due(self, int64_t now_ms, int limit):
+        """Removes up to `limit` expired keys; returns how many."""
+        cdef KeyDeadlines deadlines = self.deadlines
+        cdef const char* record
+        cdef int removed = 0
+        while removed < limit and (record := deadlines._first()) != NULL and expiry_of(record) <= now_ms:
+            self.expire(record, slot_of(key_of(record), key_bytes(record)), hash_of(key_of(record), key_bytes(record)))
+            removed += 1
+        return removed
+
+    def is_over(self, int64_t deadline_ms, int64_t now_ms):
+        return self.removes_at(deadline_ms, now_ms)
+
+    cdef bint removes_at(self, int64_t deadline_ms, int64_t now_ms) noexcept nogil:
+        """Whether setting this expiry time now should remove the key instead; never true on a replica."""
+        return deadline_ms <= now_ms and self.policy.expires and not self.policy.imports
+
+    cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil:
+        """The time by which a replica hides expired fields; 0, which hides none, while the primary's commands run."""
+        return 0 if self.policy.obeys else now_ms

@@ -1,4 +1,4 @@
-"""When keys expire: see deadlines.pyx."""
+"""When to check hashes whose fields expire: see field_expiry.pyx."""
 
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t

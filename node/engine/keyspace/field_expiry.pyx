@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Deadlines stored outside the records: when to check a hash whose fields expire.
 
-Key expiry is in key_deadlines.pyx. The cron takes the due keys from `due`, a bounded number at a time.
+Key expiry is in key_expiry.pyx. The cron takes the due keys from `due`, a bounded number at a time.
 
 A table maps each key to its deadline. A heap orders the deadlines; each 16-byte entry has the key's hash, to
 find its record. A changed or removed deadline leaves a stale entry in the heap, which is dropped when it

@@ -1,4 +1,4 @@
-"""The keys of a database that have a deadline, ordered by it: see key_deadlines.pyx."""
+"""The keys of a database that have a deadline, ordered by it: see key_expiry.pyx."""
 
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -46,6 +46,8 @@ cdef class KeyDeadlines:
     cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil
     cdef void drop(self, int slot) noexcept nogil
     cdef Sample sample(self, int64_t now_ms) noexcept
+    cdef size_t count_in(self, int slot) noexcept nogil
+    cdef const char* random_in(self, int slot, uint64_t* random) noexcept nogil
     cdef Page* _page_for(self, int slot) noexcept nogil
     cdef Heap* _heap_of(self, int slot) noexcept nogil
     cdef Heap* _fitted(self, Heap* heap) noexcept nogil

@@ -21,6 +21,7 @@ from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
 from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.crc16 cimport slot_of
 from node.engine.memory cimport allocate, free, resized
+from node.engine.random cimport below as random_below
 from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.table cimport Bucket, find, following, hash_of, place_of, record_at
 
@@ -217,13 +218,6 @@ cdef class KeyDeadlines:
                 self._heaps_bytes += _heap_bytes(heap.capacity)
                 self._directory.firsts[slot >> PAGE_BITS] = 0
 
-    def first_due(self, int64_t now_ms):
-        """The key with the earliest deadline if that has passed, else None."""
-        cdef const char* record = self._first()
-        if record == NULL or expiry_of(record) > now_ms:
-            return None
-        return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
-
     def next_ms(self):
         """When the next key is due, None without deadlines."""
         cdef const char* record = self._first()
@@ -326,6 +320,19 @@ cdef class KeyDeadlines:
             memset(page, 0, sizeof(Page))
             memset(page.firsts, 0xFF, sizeof(page.firsts))
         return page
+
+    cdef size_t count_in(self, int slot) noexcept nogil:
+        """How many keys of a slot have an expiry time."""
+        cdef Heap* heap = self._heap_of(slot)
+        return 0 if heap == NULL else heap.keys
+
+    cdef const char* random_in(self, int slot, uint64_t* random) noexcept nogil:
+        """The record of a random one of them; there must be one."""
+        cdef Heap* heap = self._heap_of(slot)
+        cdef const char* record = NULL
+        while record == NULL:  # the entry may be stale
+            record = _record_for(self._table_of(slot), heap.entries[random_below(random, heap.size)], 0)
+        return record
 
     cdef Heap* _heap_of(self, int slot) noexcept nogil:
         if self._directory == NULL or self._directory.pages[slot >> PAGE_BITS] == NULL:

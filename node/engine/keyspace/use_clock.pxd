@@ -11,6 +11,7 @@ cpdef enum:  # what is tracked: access times for LRU, frequencies for LFU
 
 cdef class UseClock:
     cdef readonly int observed
+    cdef public bint counts_only_writes  # LRM: a key is used when it is modified
     cdef public object on_asked  # starts tracking access times, if nothing is tracked yet
     cdef uint32_t _number
     cdef int64_t _since_ms

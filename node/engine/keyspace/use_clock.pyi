@@ -8,6 +8,7 @@ FREQUENCIES: int
 def follow_step(stepped_ms: int) -> None: ...
 
 class UseClock:
+    counts_only_writes: bool
     observed: int
     on_asked: Callable[[], None] | None
     def __init__(self, rng: Random) -> None: ...

@@ -1,19 +1,8 @@
-from random import Random
-from typing import Any
+from collections.abc import Sequence
 
-from node.engine.keyspace.slots import Slots
-from node.engine.keyspace.use_clock import UseClock
+from node.engine.keyspace.database import Keyspace
 
-class Pool:
-    def __init__(self, uses: UseClock, rng: Random) -> None: ...
-    def choose(self, volatile: bool, order: str) -> None: ...
-    def offer(self, database: int, slot: int, table: Any, key: bytes, now_ms: int) -> None: ...
-    def evict(
-        self,
-        databases: list[Slots],
-        drawn: list[tuple[int, int]],
-        samples: int,
-        now_ms: int,
-        wanted_bytes: int,
-        most: int,
-    ) -> tuple[list[tuple[int, bytes, bool]], int]: ...
+class Victims:
+    def __init__(self, databases: Sequence[Keyspace], seed: int) -> None: ...
+    def choose(self, policy: str) -> None: ...
+    def evict(self, samples: int, now_ms: int, wanted_bytes: int, most: int) -> tuple[int, int]: ...

@@ -1,189 +1,260 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Finds and removes keys to evict, without a Python object for the keys that are only sampled.
+"""Chooses and removes the keys to evict when memory is full.
 
-`node.keyspace.evict` explains how they are chosen. The pool identifies a key by its slot and hash.
+Each evicting value of maxmemory-policy is a set of keys (all, or those with an expiry time) and an order: least
+recently used (lru) or modified (lrm), least frequently used (lfu), nearest expiry (ttl), or random.
+
+An exact order by use would have to be updated on every access, so it is approximated as in Redis. A few keys
+are sampled at random, and the best of them enter an ordered pool of sixteen. The pool's best key is evicted,
+and the rest compete with the next sample. Thanks to the pool, five keys per sample come close to the true
+order: over a few evictions it has seen dozens. A pooled key may have been removed or used since it was sampled.
+We check for removal but not for use, since samples are seldom old. The ttl order could be exact, but then a new
+key with the nearest expiry would be evicted by the next write; sampling gives it time to be used.
+
+A sample comes from one slot, since hashing puts keys of all ages into each: from its table, or under a volatile
+policy from its index of expiry times. The slot is drawn from a `Lottery`. So a sample costs the same however
+few keys have an expiry time, and however unevenly hash tags fill the slots.
+
+Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 """
 
 cimport cython
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint64_t
 from libc.string cimport memmove
 
-from node.engine.disposal cimport EVICTED, because
-from node.engine.records cimport (
-    TIMED, big_value, expiry_of, free_record, is_big, key_bytes, key_of, note_of, record_bytes,
-)
-from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
+from node.engine.disposal cimport EVICTED
+from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.key_expiry cimport KeyDeadlines
 from node.engine.keyspace.partition cimport Table
-from node.engine.table cimport find, find_hashed, hash_of, record_at, take, Bucket
-from node.engine.keyspace.use_clock cimport UseClock
-
+from node.engine.keyspace.slots cimport SLOTS, table_at
+from node.engine.memory cimport free, resized
+from node.engine.random cimport below, next_random
+from node.engine.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes
+from node.engine.table cimport Bucket, bucket_of, find_hashed, hash_of, prefetch, record_at
 
 cdef enum:
     POOL_KEYS = 16
-    SAMPLES = 5  # elements sampled to estimate the size of a big value
-    TRIES = 1000  # per key: ten times the average needed in the worst case
+    SAMPLES_MAX = 64
+    SIZE_SAMPLES = 5  # elements sampled to estimate the size of a big value
+    MISSES_MAX = 8  # draws in a row of slots that have no candidates left
+    DRAWS_MIN = 64
+    AHEAD = 3
 
 cdef enum:
     BY_USE = 0
     BY_EXPIRY = 1
     BY_CHANCE = 2
 
-ORDERS = {"lru": BY_USE, "lrm": BY_USE, "lfu": BY_USE, "ttl": BY_EXPIRY, "random": BY_CHANCE}
+cdef dict _ORDERS = {"lru": BY_USE, "lrm": BY_USE, "lfu": BY_USE, "ttl": BY_EXPIRY, "random": BY_CHANCE}
 
 
 cdef struct Candidate:
     int64_t rank  # the highest is evicted first
     uint64_t hashed
-    Py_ssize_t database
-    Py_ssize_t slot
+    int db, slot
 
 
 @cython.auto_pickle(False)
-cdef class Pool:
-    """The best candidates seen so far, the best last. Some may have been deleted since."""
+cdef class Lottery:
+    """Tickets for the slots of a database, in proportion to their candidates.
 
-    cdef UseClock _uses
-    cdef object _random
-    cdef int _order
+    Dealing them visits every slot, so they are kept until an eighth of the keys may have changed. Keys in a slot
+    that was empty then are new, and can wait.
+    """
+
+    cdef uint16_t* tickets
+    cdef size_t ticket_count
+    cdef int[AHEAD] drawn  # the slots to sample next
+    cdef Py_ssize_t keys, draws_left
+
+    def __dealloc__(self):
+        free(self.tickets)
+
+
+@cython.auto_pickle(False)
+cdef class Victims:
+    """`seed` decides all random choices."""
+
+    cdef list _databases
+    cdef dict _lotteries
+    cdef uint64_t _random
+    cdef int _order, _samples
     cdef bint _volatile
     cdef int64_t _now_ms
     cdef int _count
-    cdef Candidate[POOL_KEYS] _candidates
+    cdef Candidate[POOL_KEYS] _pool  # the best last
 
-    def __init__(self, UseClock uses not None, rng):
-        self._uses, self._random = uses, rng.random
+    def __init__(self, list databases not None, uint64_t seed):
+        self._databases, self._random, self._lotteries = databases, seed, {}
 
-    def choose(self, bint volatile, str order not None):
-        """Resets the pool for a new policy: `volatile` keys only or all keys, in one of ORDERS."""
-        self._volatile, self._order, self._count = volatile, ORDERS[order], 0
+    def choose(self, str policy not None):
+        """Starts afresh under an evicting value of maxmemory-policy."""
+        keys, order = policy.split("-")
+        self._volatile, self._order, self._count = keys == "volatile", _ORDERS[order], 0
+        self._lotteries.clear()
 
-    def offer(self, Py_ssize_t database, Py_ssize_t slot, Table table not None, bytes key not None, int64_t now_ms):
-        """Adds a key that was found by other means, if it ranks high enough."""
-        cdef uint64_t hashed = hash_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
-        cdef uint64_t* entry = find(&table.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
-        self._now_ms = now_ms
-        if entry != NULL:
-            self._offer(record_at(entry), database, slot)
-
-    def evict(
-        self, list databases not None, list drawn not None, Py_ssize_t samples, int64_t now_ms, Py_ssize_t wanted_bytes,
-        Py_ssize_t most
-    ):
-        """Evicts up to `most` keys, until `wanted_bytes` are freed; returns the keys and the bytes freed.
-
-        Each key comes with its database number and whether it had a deadline. `databases` has the slots of
-        every database. `drawn` lists the databases to sample, as (number, keys in its largest slot).
-        """
-        cdef list gone = []
-        cdef Py_ssize_t freed = 0, number, longest
-        self._now_ms = now_ms
-        while len(gone) < most and freed < wanted_bytes:
-            for number, longest in drawn:
-                self._draw(number, databases[number], longest, 1 if self._order == BY_CHANCE else samples)
-            drawn.append(drawn.pop(0))  # rotated, because order breaks ties
-            if not self._count:
-                break
-            while self._count:
+    def evict(self, int samples, int64_t now_ms, Py_ssize_t wanted_bytes, int most):
+        """Evicts up to `most` keys, until `wanted_bytes` are freed; returns the number of keys and of bytes."""
+        cdef list databases = [db for db in self._databases if self._candidates_in(db)]
+        cdef Py_ssize_t freed = 0, size, first, number
+        cdef int count = 0
+        cdef bint has_candidates = len(databases)
+        self._now_ms, self._samples = now_ms, 1 if self._order == BY_CHANCE else min(samples, <int> SAMPLES_MAX)
+        while count < most and freed < wanted_bytes and has_candidates:
+            has_candidates = False
+            first = below(&self._random, len(databases))  # the order breaks ties
+            for number in range(len(databases)):
+                has_candidates |= self._sample(databases[(first + number) % len(databases)])
+            size = 0
+            while self._count and not size:
                 self._count -= 1
-                found = self._take(databases[self._candidates[self._count].database], &self._candidates[self._count], &freed)
-                if found is not None:
-                    gone.append(found)
-                    break
-        return gone, freed
+                size = self._remove(&self._pool[self._count])
+            count += size != 0
+            freed += size
+        return count, freed
 
-    cdef tuple _take(self, Slots slots, const Candidate* best, Py_ssize_t* freed):
-        """Removes a key; None if it is gone or may not be evicted."""
-        cdef PyObject* found = table_at(slots, <int> best.slot)
-        cdef Table table = None if found == NULL else <Table> found
-        cdef char* record = NULL if found == NULL else find_hashed(&table.data, best.hashed)
-        cdef int before
+    cdef Py_ssize_t _candidates_in(self, Keyspace db) noexcept:
+        return (<KeyDeadlines> db.deadlines).count if self._volatile else db.count
+
+    cdef Py_ssize_t _remove(self, const Candidate* best) except -1:
+        """Returns the bytes freed; 0 if the key is gone or may not be evicted."""
+        cdef Keyspace db = self._databases[best.db]
+        cdef PyObject* table = table_at(db.slots, best.slot)
+        cdef char* record = NULL if table == NULL else find_hashed(&(<Table> table).data, best.hashed)
+        cdef Py_ssize_t size
         if record == NULL or self._volatile and not record[0] & TIMED:
-            return None
-        key = PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
-        was_timed = record[0] & TIMED != 0
-        take(&table.data, key_of(record), key_bytes(record), best.hashed)
-        freed[0] += record_bytes(record)
-        if is_big(record):
-            freed[0] += big_value(record).type.bytes(big_value(record), SAMPLES)
-        before = because(EVICTED)
-        free_record(record)
-        because(before)
-        if not table.data.count:
-            slots.put(<int> best.slot, None)
-        return best.database, key, was_timed
-
-    cdef int _draw(self, Py_ssize_t number, Slots slots, Py_ssize_t longest, Py_ssize_t count) except -1:
-        """Offers about `count` uniformly random keys; fewer if many tries do not find enough.
-
-        No slot has more than `longest` keys. Keys are taken from a slot together, since hashing puts keys of
-        all ages into each slot. A slot is chosen in proportion to its number of keys.
-        """
-        cdef double drawn, part
-        cdef Py_ssize_t slot, size, left, found = 0
-        cdef size_t position, _
-        cdef PyObject* there
-        cdef Table table
-        cdef Bucket* bucket
-        cdef char* record
-        for _ in range(<size_t> (TRIES * count)):
-            drawn = self._random() * SLOTS
-            slot = <Py_ssize_t> drawn
-            there = table_at(slots, <int> slot)
-            if there == NULL or not (<Table> there).data.count:
-                continue
-            table = <Table> there
-            size = max(count, table.data.count)
-            part = (drawn - slot) * longest / size  # below 1 with the slot's probability, and then uniform
-            if part >= 1:
-                continue
-            part *= <size_t> 1 << table.data.depth
-            bucket = table.data.directory[<size_t> part]
-            position = <size_t> ((part - <size_t> part) * bucket.capacity)
-            left = count
-            for _ in range(bucket.capacity):
-                if bucket.entries[position]:
-                    record = record_at(&bucket.entries[position])
-                    if not self._volatile or record[0] & TIMED:
-                        self._offer(record, number, slot)
-                        found += 1
-                    left -= 1
-                    if not left:
-                        break
-                position += 1
-                if position == bucket.capacity:
-                    position = 0
-            if found >= count:
-                break
-        return 0
-
-    cdef int _offer(self, const char* record, Py_ssize_t database, Py_ssize_t slot) except -1:
-        cdef int64_t rank = self._rank(record)
-        cdef Candidate* candidates = self._candidates
-        cdef uint64_t hashed
-        cdef int position, at
-        if self._count == POOL_KEYS and rank <= candidates[0].rank:
             return 0
+        size = record_bytes(record) + (big_value(record).type.bytes(big_value(record), SIZE_SAMPLES) if is_big(record) else 0)
+        db.remove_for(EVICTED, record, best.slot, best.hashed)
+        if not (<Table> table).data.count:
+            db.trim(best.slot)
+        return size
+
+    # Sampling
+
+    cdef bint _sample(self, Keyspace db) except -1:
+        """Offers about `_samples` keys to the pool; False if the database has none."""
+        cdef const char* records[SAMPLES_MAX]
+        cdef Py_ssize_t keys = self._candidates_in(db)
+        cdef Lottery lottery = self._lotteries.get(db.index)
+        cdef int slot, count, number, found = 0, misses = 0
+        if not keys:
+            return False
+        if lottery is None:
+            lottery = self._lotteries[db.index] = Lottery()
+        while found < min(<Py_ssize_t> self._samples, keys):
+            if lottery.draws_left <= 0 or misses == MISSES_MAX or abs(keys - lottery.keys) > lottery.keys // 8 + DRAWS_MIN:
+                self._deal(db, lottery)
+                misses = 0
+            lottery.draws_left -= not found
+            slot = self._draw_slot(db, lottery)
+            count = self._draw_timed(db, slot, records) if self._volatile else self._draw(db, slot, records)
+            for number in range(count):
+                self._offer(records[number], db.index, slot)
+            found += count
+            misses = 0 if count else misses + 1
+        return True
+
+    cdef int _draw_slot(self, Keyspace db, Lottery lottery) noexcept:
+        """Slots are drawn a few samples ahead, so that each pointer on the way to their keys can be prefetched."""
+        cdef int slot = lottery.drawn[0]
+        cdef PyObject* table
+        lottery.drawn[0], lottery.drawn[1] = lottery.drawn[1], lottery.drawn[2]
+        lottery.drawn[2] = lottery.tickets[below(&self._random, lottery.ticket_count)]
+        if (table := table_at(db.slots, lottery.drawn[2])) != NULL:
+            prefetch(&(<Table> table).data)
+        if (table := table_at(db.slots, lottery.drawn[1])) != NULL:
+            prefetch((<Table> table).data.directory)
+        if (table := table_at(db.slots, lottery.drawn[0])) != NULL:
+            prefetch((<Table> table).data.directory[0])
+            prefetch(<char*> (<Table> table).data.directory[0] + 64)
+        return slot
+
+    cdef size_t _weight(self, Keyspace db, int slot) noexcept:
+        """A sample has all keys of a small slot, so such slots are equally likely."""
+        cdef PyObject* table = table_at(db.slots, slot)
+        cdef size_t keys = 0
+        if table != NULL:
+            keys = (<KeyDeadlines> db.deadlines).count_in(slot) if self._volatile else <size_t> (<Table> table).data.count
+        return max(keys, <size_t> self._samples) if keys else 0
+
+    cdef void _deal(self, Keyspace db, Lottery lottery) noexcept:
+        """Tickets go to the slots at even steps through their weights, from a random start."""
+        cdef size_t total = 0, filled = 0, ticket = 0, weight
+        cdef double step, position
+        cdef int slot
+        for slot in range(SLOTS):
+            weight = self._weight(db, slot)
+            total += weight
+            filled += weight != 0
+        lottery.ticket_count = min(8 * filled, <size_t> SLOTS)
+        lottery.tickets = <uint16_t*> resized(lottery.tickets, lottery.ticket_count * sizeof(uint16_t))
+        step = <double> total / lottery.ticket_count
+        position, total = step * below(&self._random, 1024) / 1024, 0
+        for slot in range(SLOTS):
+            total += self._weight(db, slot)
+            while position < total and ticket < lottery.ticket_count:
+                lottery.tickets[ticket] = slot
+                ticket += 1
+                position += step
+        lottery.ticket_count, lottery.keys = ticket, self._candidates_in(db)
+        lottery.draws_left = lottery.keys // 8 + DRAWS_MIN
+        for slot in range(AHEAD):
+            lottery.drawn[slot] = lottery.tickets[below(&self._random, ticket)]
+
+    cdef int _draw(self, Keyspace db, int slot, const char** records) noexcept:
+        """Takes neighbouring keys from a random position in the slot's table; returns how many."""
+        cdef PyObject* table = table_at(db.slots, slot)
+        cdef Bucket* bucket
+        cdef size_t at, _
+        cdef int count = 0
+        if table == NULL or not (<Table> table).data.count:
+            return 0
+        bucket = bucket_of(&(<Table> table).data, next_random(&self._random))
+        at = below(&self._random, bucket.capacity)
+        for _ in range(bucket.capacity):
+            if bucket.entries[at]:
+                records[count] = record_at(&bucket.entries[at])
+                prefetch(records[count])
+                count += 1
+                if count == self._samples:
+                    break
+            at = at + 1 if at + 1 < bucket.capacity else 0
+        return count
+
+    cdef int _draw_timed(self, Keyspace db, int slot, const char** records) noexcept:
+        cdef KeyDeadlines deadlines = db.deadlines
+        cdef size_t _
+        cdef int count = 0
+        for _ in range(min(<size_t> self._samples, deadlines.count_in(slot))):
+            records[count] = deadlines.random_in(slot, &self._random)
+            count += 1
+        return count
+
+    cdef void _offer(self, const char* record, int db, int slot) noexcept:
+        cdef int64_t rank = self._rank(record)
+        cdef Candidate* pool = self._pool
+        cdef uint64_t hashed
+        cdef int position
+        if self._count == POOL_KEYS and rank <= pool[0].rank:
+            return
         hashed = hash_of(key_of(record), key_bytes(record))
-        for at in range(self._count):
-            if candidates[at].hashed == hashed and candidates[at].database == database:
-                return 0
+        for position in range(self._count):
+            if pool[position].hashed == hashed and pool[position].db == db:
+                return
         position = self._count
-        while position and candidates[position - 1].rank > rank:
+        while position and pool[position - 1].rank > rank:
             position -= 1
         if self._count == POOL_KEYS:  # the worst candidate is dropped
             position -= 1
-            memmove(candidates, candidates + 1, position * sizeof(Candidate))
+            memmove(pool, pool + 1, position * sizeof(Candidate))
         else:
-            memmove(candidates + position + 1, candidates + position, (self._count - position) * sizeof(Candidate))
+            memmove(pool + position + 1, pool + position, (self._count - position) * sizeof(Candidate))
             self._count += 1
-        candidates[position] = Candidate(rank, hashed, database, slot)
-        return 0
+        pool[position] = Candidate(rank, hashed, db, slot)
 
-    cdef int64_t _rank(self, const char* record) except? -1:
+    cdef int64_t _rank(self, const char* record) noexcept:
         if self._order == BY_USE:
-            return self._uses.rank(note_of(record), self._now_ms)
-        if self._order == BY_EXPIRY:
-            return -expiry_of(record) if record[0] & TIMED else -(<int64_t> 1 << 62)
-        return <int64_t> (self._random() * (<int64_t> 1 << 62))
+            return (<Keyspace> self._databases[0]).uses.rank(note_of(record), self._now_ms)
+        return -expiry_of(record) if self._order == BY_EXPIRY else <int64_t> (next_random(&self._random) & INT64_MAX)

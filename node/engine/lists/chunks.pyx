@@ -311,7 +311,7 @@ cdef inline void _fit_row(BigList* big) noexcept nogil:
         _arrange(big, 0, 0)
 
 
-# Whole lists
+# EngineHandler lists
 
 
 cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil:

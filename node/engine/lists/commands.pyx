@@ -291,7 +291,8 @@ READS = [key_at(1, RO | ACCESS)]
 INSERTS = [key_at(1, RW | INSERT)]
 
 compiled(
-    engine_handler(lpush), b"LPUSH", "Adds elements to the head of a list, so the last argument ends up first; creates the list if needed.",
+    engine_handler(lpush), b"LPUSH",
+    "Adds elements to the head of a list, so the last argument ends up first; creates the list if needed.",
     arity=-3, since="1.0.0", flags=WRITE | DENYOOM | FAST, keys=INSERTS, complexity="O(M), M: elements given", **OF_LISTS,
 )
 compiled(
@@ -315,7 +316,8 @@ compiled(
     arity=3, since="1.0.0", flags=READONLY, keys=READS, complexity="O(log N)", **OF_LISTS,
 )
 compiled(
-    engine_handler(lrange), b"LRANGE", "Returns the elements of a list between two indices, inclusive; negative indices count from the end.",
+    engine_handler(lrange), b"LRANGE",
+    "Returns the elements of a list between two indices, inclusive; negative indices count from the end.",
     arity=4, since="1.0.0", flags=READONLY, keys=READS, complexity="O(log N + M), M: elements returned", **OF_LISTS,
 )
 compiled(

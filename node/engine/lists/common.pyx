@@ -6,7 +6,7 @@ from node.engine.request cimport of_type
 
 
 cdef int read_list(Request request, Key* key, int arg) noexcept nogil:
-    """Looks up the list in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    """Looks up the list in argument `arg` for reading: FOUND, MISSING, or FAILED for another type."""
     request.read(key, arg)
     return of_type(request, key, is_list)
 

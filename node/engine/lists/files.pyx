@@ -12,7 +12,7 @@ from node.engine.buffer cimport reserve
 from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_whole, next_element, open_elements
 from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, reply_error, reject_empty, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.lists.chunks cimport BigList, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, Run, read_text, write_text
 from node.engine.lists.value cimport (

@@ -6,7 +6,7 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
 from node.engine.buffer cimport Buffer
-from node.engine.keyspace.database cimport Limits, limits_of
+from node.engine.limits cimport Limits, limits_of
 from node.engine.lists.chunks cimport BigList, Chunk, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, text_at
 from node.engine.lists.value cimport (

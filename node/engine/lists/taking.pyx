@@ -277,11 +277,13 @@ compiled(
     complexity="O(K + M), K: keys given, M: elements removed", **OF_LISTS,
 )
 compiled(
-    engine_handler(lmove), b"LMOVE", "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
+    engine_handler(lmove), b"LMOVE",
+    "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
     arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    engine_handler(rpoplpush), b"RPOPLPUSH", "Moves the last element of a list to the head of another (or the same) list, and returns it.",
+    engine_handler(rpoplpush), b"RPOPLPUSH",
+    "Moves the last element of a list to the head of another (or the same) list, and returns it.",
     arity=3, since="1.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)",
     deprecated_since="6.2.0", replaced_by="`LMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
 )
@@ -296,16 +298,19 @@ compiled(
     complexity="O(K), K: keys given", **OF_LISTS,
 )
 compiled(
-    engine_handler(blmpop), b"BLMPOP", "Removes and returns elements from either end of the first non-empty list; blocks while all are empty.",
+    engine_handler(blmpop), b"BLMPOP",
+    "Removes and returns elements from either end of the first non-empty list; blocks while all are empty.",
     arity=-5, since="7.0.0", flags=WRITE | BLOCKING, keys=[counted_keys(2, TAKES)], takes=b"list",
     complexity="O(K + M), K: keys given, M: elements removed", **OF_LISTS,
 )
 compiled(
-    engine_handler(blmove), b"BLMOVE", "Moves an element from either end of a list to either end of another; blocks while the source is empty.",
+    engine_handler(blmove), b"BLMOVE",
+    "Moves an element from either end of a list to either end of another; blocks while the source is empty.",
     arity=6, since="6.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)", **OF_LISTS,
 )
 compiled(
-    engine_handler(brpoplpush), b"BRPOPLPUSH", "Moves the last element of a list to the head of another; blocks while the source is empty.",
+    engine_handler(brpoplpush), b"BRPOPLPUSH",
+    "Moves the last element of a list to the head of another; blocks while the source is empty.",
     arity=4, since="2.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)",
     deprecated_since="6.2.0", replaced_by="`BLMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
 )

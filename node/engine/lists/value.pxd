@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint16_t
 from libc.string cimport memcpy
 
 from node.engine.buffer cimport Buffer
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.lists.chunks cimport BigList, chunks_of, run_in
 from node.engine.lists.runs cimport Item, Run, read_before, read_text
 from node.engine.records cimport KIND, PACKED, TYPE, big_value, is_big, value_bytes, value_of

@@ -167,7 +167,7 @@ cdef int smove(Request request) noexcept nogil:
         return request.reply_integer(0)
     if find_set(request, &target, 2) == FAILED:
         return 0
-    if request.has_expired:  # removing an expired key moves entries
+    if target.was_expired:  # removing an expired key moves entries
         request.find(&source, 1)
     member_at(request, 3, &member)
     if source.record == target.record:

@@ -10,7 +10,7 @@ from node.engine.values cimport release
 
 
 cdef int read_set(Request request, Key* key, int arg) noexcept nogil:
-    """Looks up the set in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    """Looks up the set in argument `arg` for reading: FOUND, MISSING, or FAILED for another type."""
     request.read(key, arg)
     return of_type(request, key, is_set)
 

@@ -15,7 +15,7 @@ from node.engine.files.elements cimport (
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, reply_error, reject_empty, signed_at, unsigned_at
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.records cimport TRUE, VALUE, is_big, key_bytes, key_of, new_record, value_of
 from node.engine.sets.value cimport (
     BigSet, Cursor, Draft, Member, big_set, close_draft, draft_member, finish_draft, has_ints, new_set, next_member, open_cursor,

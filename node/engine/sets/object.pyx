@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
-from node.engine.keyspace.database cimport Limits, limits_of
+from node.engine.limits cimport Limits, limits_of
 from node.engine.records cimport is_big, key_bytes, key_of, new_record
 from node.engine.request cimport Key
 from node.engine.sets.value cimport (

@@ -5,7 +5,7 @@ from libc.string cimport memcpy
 
 from node.engine.buffer cimport Buffer
 from node.engine.items cimport read_item
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport (
     INTS, KIND, PACKED, TYPE, big_value, is_big, key_bytes, key_of, value_bytes, value_of,

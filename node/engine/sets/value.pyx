@@ -266,7 +266,7 @@ cdef void expect_members(Key* key, const Limits* limits, int64_t count) noexcept
         _make_big(key)
 
 
-# Whole sets
+# EngineHandler sets
 
 
 cdef BigSet* new_set() noexcept nogil:

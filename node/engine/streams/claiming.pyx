@@ -516,7 +516,8 @@ cdef void _reply_gone(Request request, Claims* claims, const Buffer* gone) noexc
 OF_STREAMS = {"group": "stream", "categories": ["stream"]}
 
 compiled(
-    engine_handler(xack), b"XACK", "Acknowledges entries, which removes them from a group's pending list; returns how many were pending.",
+    engine_handler(xack), b"XACK",
+    "Acknowledges entries, which removes them from a group's pending list; returns how many were pending.",
     arity=-4, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
     **OF_STREAMS,
 )

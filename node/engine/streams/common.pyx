@@ -25,7 +25,7 @@ cdef const char* INVALID_ID = b"ERR Invalid stream ID specified as stream comman
 
 
 cdef int read_stream(Request request, Key* key, int arg) noexcept nogil:
-    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED if it is not a stream."""
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or FAILED if it is not a stream."""
     request.read(key, arg)
     return of_type(request, key, is_stream)
 

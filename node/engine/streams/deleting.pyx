@@ -185,7 +185,8 @@ compiled(
     **OF_STREAMS,
 )
 compiled(
-    engine_handler(xdelex), b"XDELEX", "Removes entries from a stream, with a choice of how to handle references from consumer groups.",
+    engine_handler(xdelex), b"XDELEX",
+    "Removes entries from a stream, with a choice of how to handle references from consumer groups.",
     arity=-5, since="8.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)],
     complexity="O(M G log N), M: IDs given, G: groups checked", **OF_STREAMS,
 )

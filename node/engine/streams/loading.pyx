@@ -27,7 +27,7 @@ from node.engine.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport (
     Input, big_endian, has, read_length, read_string, reply_error, skip_bytes, skip_lengths, skip_strings,
 )
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.memory cimport allocate, free
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.elements cimport read_number

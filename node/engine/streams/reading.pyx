@@ -180,7 +180,7 @@ cdef void _wait(Request request, const Reading* asked) noexcept nogil:
 
 
 cdef int _find_news(Request request, const Reading* asked, int arg, Key* key, StreamId* position) noexcept nogil:
-    """FOUND if the stream in argument `arg` has entries after the requested ID; else MISSING or REFUSED."""
+    """FOUND if the stream in argument `arg` has entries after the requested ID; else MISSING or FAILED."""
     cdef const Stream* stream = NULL
     cdef int found = find_stream(request, key, arg), at = arg + asked.streams
     if found == FAILED:

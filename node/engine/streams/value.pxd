@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.records cimport big_value, is_big
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.names cimport Names

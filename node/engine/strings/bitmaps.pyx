@@ -157,7 +157,7 @@ cdef int bitpos(Request request) noexcept nogil:
     return request.reply_integer(position)
 
 
-# Whole strings
+# EngineHandler strings
 
 
 cdef char _operation(Request request) noexcept nogil:

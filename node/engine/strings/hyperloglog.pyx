@@ -753,7 +753,8 @@ compiled(
     complexity="O(N), N: keys", **OF_HYPERLOGLOGS,
 )
 compiled(
-    engine_handler(pfdebug), b"PFDEBUG", "Returns the registers or the encoding of a HyperLogLog, or converts it to the dense encoding.",
+    engine_handler(pfdebug), b"PFDEBUG",
+    "Returns the registers or the encoding of a HyperLogLog, or converts it to the dense encoding.",
     arity=3, flags=WRITE | DENYOOM | ADMIN, keys=[key_at(2, RW | ACCESS)], complexity="N/A", **OF_HYPERLOGLOGS,
 )
 compiled(

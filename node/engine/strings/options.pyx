@@ -111,7 +111,7 @@ cdef void reply_digest(Request request, const Text* text) noexcept nogil:
 
 
 cdef int is_met(Request request, int condition, int compared, const Text* text) noexcept nogil:
-    """Whether a string (NULL: missing) meets the condition on argument `compared`; REFUSED: a bad digest."""
+    """Whether a string (NULL: missing) meets the condition on argument `compared`; FAILED: a bad digest."""
     cdef uint64_t digest
     cdef bint is_equal
     if text == NULL:

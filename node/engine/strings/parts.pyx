@@ -94,13 +94,15 @@ compiled(
     **OF_STRINGS,
 )
 compiled(
-    engine_handler(setrange), b"SETRANGE", "Overwrites part of a string, starting at an offset; pads a shorter string with zero bytes.",
+    engine_handler(setrange), b"SETRANGE",
+    "Overwrites part of a string, starting at an offset; pads a shorter string with zero bytes.",
     arity=4, since="2.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)],
     complexity="O(M), M: bytes written or added",
     **OF_STRINGS,
 )
 compiled(
-    engine_handler(getrange), b"GETRANGE", "Returns the part of a string between two offsets, inclusive; negative offsets count from the end.",
+    engine_handler(getrange), b"GETRANGE",
+    "Returns the part of a string between two offsets, inclusive; negative offsets count from the end.",
     arity=4, since="2.4.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity=RANGE_COMPLEXITY, **OF_STRINGS,
 )
 compiled(

@@ -50,7 +50,7 @@ cdef int _look_at(Request request, Key* key, bint is_there, Text* text) noexcept
 
 
 cdef int read_string(Request request, Key* key, int arg, Text* text) noexcept nogil:
-    """Reads the string at the key in argument `arg`: FOUND, MISSING (empty), or REFUSED for another type."""
+    """Reads the string at the key in argument `arg`: FOUND, MISSING (empty), or FAILED for another type."""
     return _look_at(request, key, request.read(key, arg), text)
 
 

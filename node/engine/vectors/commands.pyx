@@ -122,7 +122,9 @@ cdef int _add(Request request, Given* given, int name) noexcept nogil:
         return 0
     if key.record == NULL:
         if <uint64_t> given.reduced * given.dimensions > MATRIX_MAX:
-            return request.reply_error(b"ERR REDUCE is too large: the dimensions before and after it may multiply to at most 134217728")
+            return request.reply_error(
+                b"ERR REDUCE is too large: the dimensions before and after it may multiply to at most 134217728"
+            )
         set = new_vector_set(
             options.form, given.reduced if given.reduced else given.dimensions, given.dimensions if given.reduced else 0,
             <uint32_t> options.links
@@ -173,7 +175,7 @@ cdef int vsetattr(Request request) noexcept nogil:
 
 
 cdef int _read_member(Request request, Key* key, char** member) noexcept nogil:
-    """Looks up the member named in argument 2 (NULL if missing). Returns REFUSED for another key type."""
+    """Looks up the member named in argument 2 (NULL if missing). Returns FAILED for another key type."""
     cdef int found = read_vector_set(request, key, 1)
     member[0] = NULL
     if found == FOUND:
@@ -259,7 +261,8 @@ OF_VECTORS = {"group": "module", "categories": []}
 READS = [key_at(1, RO | ACCESS)]
 
 compiled(
-    engine_handler(vadd), b"VADD", "Adds or updates a member of a vector set, creating the set if needed; returns whether the member is new.",
+    engine_handler(vadd), b"VADD",
+    "Adds or updates a member of a vector set, creating the set if needed; returns whether the member is new.",
     arity=-5, since="8.0.0", flags=WRITE | DENYOOM | MODULE, keys=[key_at(1, RW | ACCESS | INSERT)],
     complexity="O(log N), N: members", **OF_VECTORS,
 )

@@ -20,7 +20,7 @@ cdef enum:
 
 
 cdef int read_vector_set(Request request, Key* key, int arg) noexcept nogil:
-    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or FAILED for another type."""
     request.read(key, arg)
     return of_type(request, key, is_vector_set)
 

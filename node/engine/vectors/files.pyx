@@ -17,11 +17,11 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text
-from node.compiled.rdb cimport LENGTH_32
+from node.engine.files.codes cimport LENGTH_32
 from node.engine.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport Input, big_endian, read_length, read_string, reply_error, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.memory cimport allocate, free
 from node.engine.random cimport next_random
 from node.engine.records cimport VALUE, key_bytes, key_of

@@ -232,7 +232,8 @@ compiled(
     arity=-3, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=READS, complexity="O(1)", **OF_VECTORS,
 )
 compiled(
-    engine_handler(vrandmember), b"VRANDMEMBER", "Returns random members of a vector set; they are distinct unless the count is negative.",
+    engine_handler(vrandmember), b"VRANDMEMBER",
+    "Returns random members of a vector set; they are distinct unless the count is negative.",
     arity=-2, since="8.0.0", flags=READONLY | Flag.MODULE, keys=READS, complexity="O(M), M: members returned",
     **OF_VECTORS,
 )

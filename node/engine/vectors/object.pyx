@@ -42,7 +42,9 @@ cdef class Vectors(Held):
     def links(self, uint32_t position, int layer):
         """The indices of a node's neighbours in a layer."""
         cdef uint32_t count
-        cdef uint32_t* links = links_in(&vector_set(self.record).graph, node_at(&vector_set(self.record).graph, position), layer, &count)
+        cdef uint32_t* links = links_in(
+            &vector_set(self.record).graph, node_at(&vector_set(self.record).graph, position), layer, &count
+        )
         return [links[at] for at in range(count)]
 
     def check(self):

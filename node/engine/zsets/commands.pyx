@@ -594,12 +594,14 @@ compiled(
     arity=-3, since="2.0.0", flags=READONLY | FAST, keys=READS, complexity="O(log N)", **OF_ZSETS,
 )
 compiled(
-    engine_handler(zrandmember), b"ZRANDMEMBER", "Returns random members of a sorted set; they are distinct unless the count is negative.",
+    engine_handler(zrandmember), b"ZRANDMEMBER",
+    "Returns random members of a sorted set; they are distinct unless the count is negative.",
     arity=-2, since="6.2.0", flags=READONLY, keys=READS, complexity="O(M), M: members returned",
     tips=["nondeterministic_output"], **OF_ZSETS,
 )
 compiled(
-    engine_handler(zscan), b"ZSCAN", "Returns a batch of a sorted set's members, optionally with scores, and the cursor for the next call.",
+    engine_handler(zscan), b"ZSCAN",
+    "Returns a batch of a sorted set's members, optionally with scores, and the cursor for the next call.",
     arity=-3, since="2.8.0", flags=READONLY, keys=READS, complexity="O(1) per call, O(N) for a full scan",
     tips=["nondeterministic_output"], **OF_ZSETS,
 )

@@ -28,7 +28,7 @@ cdef const char* EMPTY = b"\0\0\0\0\2"  # no members, and scores of two bytes
 
 
 cdef int read_zset(Request request, Key* key, int arg) noexcept nogil:
-    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or REFUSED for another type."""
+    """Looks up the key in argument `arg` for reading: FOUND, MISSING, or FAILED for another type."""
     request.read(key, arg)
     return of_type(request, key, is_zset)
 

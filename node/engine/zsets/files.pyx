@@ -21,7 +21,7 @@ from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill
 from node.engine.files.reading cimport Input, has, reply_error, skip_bytes, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.items cimport item_bytes, read_item, write_item
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.numbers cimport is_whole
 from node.engine.ranking cimport Entry, Place, Ranking, entry_in, fill, locate, move_back, sort_entries
 from node.engine.records cimport DOUBLE, is_big, key_bytes, key_of, new_record

@@ -6,7 +6,7 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.buffer cimport Buffer
-from node.engine.keyspace.database cimport Limits, limits_of
+from node.engine.limits cimport Limits, limits_of
 from node.engine.records cimport DOUBLE, is_big, new_record, value_of
 from node.engine.request cimport Key
 from node.engine.table cimport find, hash_of, insert, record_at

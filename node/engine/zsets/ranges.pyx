@@ -337,7 +337,8 @@ compiled(
     arity=-4, since="1.2.0", **READS,
 )
 compiled(
-    engine_handler(zrevrange), b"ZREVRANGE", "Returns the members of a sorted set in a range of ranks, counted from the highest score.",
+    engine_handler(zrevrange), b"ZREVRANGE",
+    "Returns the members of a sorted set in a range of ranks, counted from the highest score.",
     arity=-4, since="1.2.0", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` argument", **READS,
 )
 compiled(
@@ -350,7 +351,8 @@ compiled(
     arity=-4, since="2.2.0", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `REV` and `BYSCORE` arguments", **READS,
 )
 compiled(
-    engine_handler(zrangebylex), b"ZRANGEBYLEX", "Returns the members of a sorted set in a lexicographical range; all scores must be equal.",
+    engine_handler(zrangebylex), b"ZRANGEBYLEX",
+    "Returns the members of a sorted set in a lexicographical range; all scores must be equal.",
     arity=-4, since="2.8.9", deprecated_since="6.2.0", replaced_by="`ZRANGE` with the `BYLEX` argument", **READS,
 )
 compiled(
@@ -369,7 +371,8 @@ compiled(
     arity=4, since="2.0.0", **COUNTS,
 )
 compiled(
-    engine_handler(zlexcount), b"ZLEXCOUNT", "Counts the members of a sorted set in a lexicographical range; all scores must be equal.",
+    engine_handler(zlexcount), b"ZLEXCOUNT",
+    "Counts the members of a sorted set in a lexicographical range; all scores must be equal.",
     arity=4, since="2.8.9", **COUNTS,
 )
 compiled(

@@ -5,7 +5,7 @@ from libc.string cimport memcmp, memcpy
 
 from node.engine.buffer cimport Buffer
 from node.engine.items cimport read_item
-from node.engine.keyspace.database cimport Limits
+from node.engine.limits cimport Limits
 from node.engine.records cimport KIND, PACKED, TYPE, big_value, is_big, value_bytes, value_of
 from node.engine.request cimport Key
 from node.engine.table cimport Table

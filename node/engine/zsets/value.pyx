@@ -364,7 +364,7 @@ cdef void make_big(Key* key) noexcept nogil:
     key.record = record_at(key.entry)
 
 
-# Whole sets
+# EngineHandler sets
 
 
 cdef BigZset* new_zset() noexcept nogil:

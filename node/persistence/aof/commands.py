@@ -14,13 +14,13 @@ from itertools import islice
 
 import hiredis
 
-from node.keyspace.key_commands import ITEMS_PER_COMMAND, KeyCommands
-from node.engine.keyspace.key_expiry import KeyDeadlines
 from node.engine.arrays.object import Array
 from node.engine.hashes.object import Hash
+from node.engine.keyspace.key_expiry import KeyDeadlines
 from node.engine.streams.object import Group, Producers, Stream, format_id
 from node.engine.vectors.object import Vectors
 from node.keyspace.database import Database, Partition, Value
+from node.keyspace.key_commands import ITEMS_PER_COMMAND, KeyCommands
 from node.keyspace.older import known_to_older
 from node.rdb.primitives import FieldExpiry
 from node.rdb.value import dump_payload

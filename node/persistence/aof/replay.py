@@ -25,14 +25,13 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import trio
 
-from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
-from node.base.clock import Clock
-from node.base.errors import CommandError
-from node.engine.crc16 import key_slot
+from node.aof.scan import AofFormatError, Batch, Request, Scanner, ends_in_zeros
+from node.client.client import Client
+from node.dispatch.dispatcher import Dispatcher
 from node.keyspace.changes import Changes
 from node.keyspace.database import Policy
 from node.observe.access import Accesses
@@ -45,26 +44,14 @@ from node.persistence.loading import Loading
 from node.persistence.rdb import LoadError, RdbLoader, no_collections, tell_left_out
 from node.rdb.errors import RdbError
 from node.rdb.file import is_rdb
+from node.registry.command import Command
 from node.registry.foreign import is_foreign
-from node.registry.registry import Command, Table
-from node.resp.request import Request
-from node.client.session import Session
 
 BLOCK_BYTES = 256 * 1024
 SLICE_S = 0.005
 _LOOK_EVERY = 64
 _COMPLAINTS_MAX = 10
 _WAY_OUT = "Load the file with the server that wrote it, or a newer one."
-
-
-class Dispatch(Protocol):
-    """The part of the dispatcher that a replay needs."""
-
-    table: Table
-
-    def run(self, session: Session, command: Command, argv: Request) -> bytes | None: ...
-    def resolve(self, argv: Request) -> tuple[Command | None, bytes]: ...
-    def execute(self, session: Session, argv: Request) -> bytes | None: ...
 
 
 class TornTail(NamedTuple):
@@ -75,15 +62,14 @@ class TornTail(NamedTuple):
 
 
 class Replay:
-    """One load of an AOF. `session` counts as the primary's. `progress` is called with the bytes read from
+    """One load of an AOF. `client` counts as the primary's. `progress` is called with the bytes read from
     all files so far. With `at_once`, no other task runs meanwhile. With `panics`, a failed command is fatal.
     """
 
     def __init__(
         self,
-        session: Session,
-        dispatch: Dispatch,
-        clock: Clock,
+        client: Client,
+        dispatch: Dispatcher,
         changes: Changes,
         policy: Policy,
         log: Log,
@@ -97,10 +83,8 @@ class Replay:
         panics: bool = False,
         relaxed: bool = False,
     ) -> None:
-        self._session = session
+        self._client = client
         self._dispatch = dispatch
-        self._fast = dispatch.table.fast_all
-        self._clock = clock
         self._changes = changes
         self._policy = policy
         self._log = log
@@ -186,38 +170,20 @@ class Replay:
             self._policy.obeys = obeys
             self._policy.expires = False  # a role change may have turned it on
             self._slice_end_s = time.monotonic() + SLICE_S
-            self._session.call.now_ms = self._clock.now_ms
 
     async def run(self, path: str, batch: Batch, start: int, commands: list[Request]) -> None:
         """Runs commands; `start` is the index of the first one in its batch. Raises AofError."""
-        fast, call, changes = self._fast, self._session.call, self._changes
-        session = self._session
-        log = changes.log
         self._policy.obeys = True
         try:
             for index, argv in enumerate(commands):
                 if not index % _LOOK_EVERY:
                     await self.breathe()
-                command = fast.get(argv[0])
-                if command is not None and session.taken is None and command.arity_fits(len(argv)):
-                    call.slot = key_slot(argv[1])
-                    try:
-                        command.run(call, argv)
-                    except CommandError as refused:
-                        self._refused(path, batch, start + index, command, argv, refused.text)
-                    if log:
-                        changes.clear()
-                else:
-                    self._run_slowly(path, batch, start + index, argv)
+                reply = self._dispatch.execute(self._client, argv)
+                if reply[:1] == b"-":
+                    self._refused(path, batch, start + index, self._client.last_command, argv, reply[1:-2])
         finally:
             self._policy.obeys = False
         self.commands += len(commands)
-
-    def _run_slowly(self, path: str, batch: Batch, index: int, argv: Request) -> None:
-        command, refusal = self._dispatch.resolve(argv)
-        reply = refusal if command is None else self._dispatch.execute(self._session, argv)
-        if reply is not None and reply[:1] == b"-":
-            self._refused(path, batch, index, command, argv, reply[1:-2])
 
     def _refused(
         self, path: str, batch: Batch, index: int, command: Command | None, argv: Request, text: bytes
@@ -230,7 +196,7 @@ class Replay:
             return
         name, reason = (each.decode("utf-8", "backslashreplace") for each in (argv[0], text))
         offset = batch.offset_of(max(index, 0))
-        if self._dispatch.table.lookup(argv[0]) is None:
+        if self._dispatch.table.lookup_declared(argv[0]) is None:
             raise AofError(
                 f"Unknown command '{name}' reading the append only file {path} at offset {offset}. {_WAY_OUT}"
             )
@@ -246,7 +212,7 @@ class Replay:
     def new_rdb_loader(self) -> RdbLoader:
         """A loader for a file's RDB part. It loads expired keys too, because later commands may need them."""
         return RdbLoader(
-            self._session.call.databases,
+            self._client.databases,
             now_ms=None,
             accesses=self._accesses,
             skip_modules=self._skip_modules,

@@ -18,9 +18,8 @@ from itertools import chain, count
 
 from node.aof import manifest as manifests
 from node.aof.manifest import AofFile, Manifest
-from node.aof.scan import AofFormatError, Batch, Scanner
+from node.aof.scan import AofFormatError, Batch, Request, Scanner
 from node.persistence.files import keep_aside, sync_directory
-from node.resp.request import Request
 
 BLOCK_BYTES = 1 << 20
 _command = re.compile(rb"\*\d{1,9}\r\n\$\d{1,10}\r\n")

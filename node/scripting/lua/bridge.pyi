@@ -1,7 +1,7 @@
 from collections.abc import Callable
 
 class Commands:
-    def __init__(self, call: Callable[[list[bytes]], bytes]) -> None: ...
+    def __init__(self, client: Callable[[list[bytes]], bytes]) -> None: ...
 
 class Bridge:
     failure: BaseException | None

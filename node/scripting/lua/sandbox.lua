@@ -7,7 +7,7 @@
 -- only strings, numbers, booleans and nil cross to it and back.
 --
 -- A function of the `host` is Python's. It gives nil, which needs no memory, when its answer would not fit, and
--- false when it has failed itself. All that scripts use often is `compiled`: see node/compiled/lua.
+-- false when it has failed itself. All that scripts use often is `compiled`: see the .pyx files beside this one.
 --
 -- Source: https://redis.io/docs/interact/programmability/lua-api/
 

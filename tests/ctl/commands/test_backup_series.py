@@ -19,11 +19,11 @@ from redis import Redis
 from redis.cluster import RedisCluster
 
 from ctl.commands.backup_series import Repeating
+from ctl.execute.backup import series
 from ctl.execute.backup import take as backup
+from ctl.execute.backup.schedule import Schedule
 from ctl.execute.local import cluster as local
 from ctl.execute.restore import trial as restore_trial
-from ctl.execute.backup import series
-from ctl.execute.backup.schedule import Schedule
 from waiting import wait_until
 
 PUT = 'mkdir -p "$(dirname "{0}/$BACKUP_NAME")" && cp "$BACKUP_FILE" "{0}/$BACKUP_NAME"'

@@ -19,9 +19,9 @@ from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
 from ctl.errors import UnreachableError
+from ctl.execute.backup.link import Link
 from ctl.execute.importing import live as import_live
 from ctl.execute.restore import load as restore_load
-from ctl.execute.backup.link import Link
 from ctl.execute.restore.routes import Routes
 from gossip.slots import key_slot
 from programs import program

@@ -20,8 +20,8 @@ from redis import Redis
 
 from ctl.cli import cli
 from ctl.errors import CtlError
-from ctl.execute.local import cluster as local
 from ctl.execute.drill.history_file import read_history
+from ctl.execute.local import cluster as local
 from waiting import wait_until
 
 NODE_TIMEOUT_MS = 1000

@@ -13,8 +13,8 @@ import pytest
 from redis import Redis, Sentinel
 from redis.sentinel import MasterNotFoundError
 
-from ctl.execute.local import cluster as local
 from ctl.execute.fleet import Credentials
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from waiting import wait_until
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from ctl.execute.local import cluster as local
 from ctl.execute.create import LocalSpec, create_local
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import key_slot

@@ -15,11 +15,11 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute import change as change_module
-from ctl.execute.slots import move_step
 from ctl.execute import lock
 from ctl.execute.change import Where, leftover, resume, rollback, run_change
 from ctl.execute.fleet import Credentials, Fleet, telling
 from ctl.execute.journal import Unfinished, unfinished
+from ctl.execute.slots import move_step
 from ctl.execute.slots.move_step import open_slots
 from ctl.plan.change import Change, Move, Roster
 from ctl.plan.progress import Progress

@@ -19,19 +19,18 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute import change as change_module
-from ctl.execute.local import cluster as local
-from ctl.execute.slots import move_step
-from ctl.execute.slots import slot_move
 from ctl.execute import lock
 from ctl.execute.change import Where, leftover, resume, run_change
 from ctl.execute.create import LocalSpec, create_local
 from ctl.execute.fleet import Credentials, Fleet, concurrently, telling
-from ctl.execute.local.forerunner import OWN_SERVER
 from ctl.execute.gather import gather
 from ctl.execute.journal import unfinished
+from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.slots.move_step import open_slots
+from ctl.execute.local.forerunner import OWN_SERVER
 from ctl.execute.local.processes import is_running, send_signal
+from ctl.execute.slots import move_step, slot_move
+from ctl.execute.slots.move_step import open_slots
 from ctl.plan.change import Change, Move, Roster
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from gossip.slots import SlotSet, key_slot

@@ -48,6 +48,13 @@ def test_a_link_cut_again_and_again_with_too_little_backlog(lab: Any, kinds: str
     primary, replica, proxy = lab.pair(kinds, "--repl-backlog-size", "16kb")
     with lab.workload(primary.port, seed=6) as work:
         disturb(lab, [proxy], random.Random(6), rounds=4, away_s=0.3)
+        proxy.is_open = False  # once for certain, however little a busy machine has written so far
+        proxy.cut()
+        beyond = primary.info("replication")["master_repl_offset"] + 64 * 1024
+        lab.wait_until(
+            lambda: primary.info("replication")["master_repl_offset"] > beyond, "the backlog has moved on"
+        )
+        proxy.is_open = True
         seen = work.count
         lab.wait_until(lambda: work.count > seen + 500, "more is written")
     lab.in_step(primary, replica)

@@ -132,7 +132,8 @@ def test_renamed_commands_answer_to_their_new_names_alone() -> None:
     node = Node(config(), {"rename-command": renames})
     assert node.table.lookup(b"flushall") is None
     assert node.table.lookup(b"GET") is None
-    assert node.table.fast_reads[b"fetch"] is node.table.lookup(b"FeTcH")
+    assert node.table.lookup(b"FeTcH") is node.table.lookup_declared(b"GET")
+    assert node.dispatcher.execute(node.new_client(1), [b"fetch", b"k"]) == b"$-1\r\n"
     node.acl.rules.apply(node.acl.rules.new_user(b"u"), b"+get")
 
 

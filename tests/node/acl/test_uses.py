@@ -31,7 +31,7 @@ KEYS = {
 @pytest.mark.parametrize("text", KEYS)
 def test_keys(node: Any, text: str) -> None:
     argv = text.encode().split()
-    command, _ = node.dispatcher.resolve(argv)
+    command = node.table.resolve(argv)
     assert Request(command, argv, 0, 16).keys == KEYS[text]
     assert Request(command, argv, 0, 16).keys == KEYS[text], "what is remembered between requests is the same"
 
@@ -50,7 +50,7 @@ def test_keys(node: Any, text: str) -> None:
 )
 def test_channels(node: Any, text: str, channels: list[tuple[int, bool]]) -> None:
     argv = text.encode().split()
-    command, _ = node.dispatcher.resolve(argv)
+    command = node.table.resolve(argv)
     assert Request(command, argv, 0, 16).channels == channels
 
 
@@ -77,7 +77,7 @@ def test_channels(node: Any, text: str, channels: list[tuple[int, bool]]) -> Non
 )
 def test_databases(node: Any, text: str, databases: list[tuple[int, int]]) -> None:
     argv = text.encode().split()
-    command, _ = node.dispatcher.resolve(argv)
+    command = node.table.resolve(argv)
     assert Request(command, argv, 1, 4).databases == databases
 
 

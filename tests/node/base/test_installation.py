@@ -32,7 +32,7 @@ def rename(module: Path) -> None:
 @pytest.mark.parametrize(
     ("damage", "name", "reason"),
     [
-        (remove, "compiled/pings", "'pings' from 'node.compiled'"),
+        (remove, "engine/disposal", "node.engine"),
         (remove, "engine/table", "No module named 'node.engine.table'"),
         (truncate, "engine/strings/bits", "file too short"),
         (rename, "engine/zsets/value", "No module named 'node.engine.zsets.value'"),

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.base.tokens import quote, split_words
+from node.base.quoting import quote
+from node.base.tokens import split_words
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from node.app.node import Node
 from node.cluster.service import Cluster
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, DIR, SAVE
+from node.resp.encode import command
 
 
 @pytest.fixture
@@ -39,9 +40,8 @@ def test_keys_stay_until_the_script_has_ended(node: Node, client: Any) -> None:
     client.call("SET", "k", "v")
     node.scripting.runs.deps.hear_peers = lambda: lose(node, b"k")
     script = "local t = os.clock() while os.clock() - t < 0.2 do end return redis.call('GET', KEYS[1])"
-    assert client.call("EVAL", script, 1, "k") == b"v"
-    assert node.databases[0].count == 1
-    cluster.end_of_turn()
+    requests = command([b"EVAL", script.encode(), b"1", b"k"]) + command([b"DBSIZE"])
+    assert client.feed(requests) == b"$1\r\nv\r\n:1\r\n", "the key stays until the end of the turn"
     assert node.databases[0].count == 0
 
 

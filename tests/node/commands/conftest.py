@@ -7,13 +7,14 @@ from typing import Any
 import pytest
 
 from node.keyspace.changes import EventClass
+from propagated import on_propagated
 
 
 @pytest.fixture
 def events(client: Any) -> list[tuple[EventClass, bytes, bytes]]:
     """(class, event, key) of everything that has changed."""
     seen: list[tuple[EventClass, bytes, bytes]] = []
-    client.node.after.watchers.append(lambda log: seen.extend(change[:3] for change in log))
+    client.node.effects.watchers.append(lambda log: seen.extend(change[:3] for change in log))
     return seen
 
 
@@ -21,5 +22,5 @@ def events(client: Any) -> list[tuple[EventClass, bytes, bytes]]:
 def told(client: Any) -> list[list[bytes]]:
     """What replicas are told."""
     commands: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _db, words: commands.append(list(words)))
+    on_propagated(client.node, lambda _db, words: commands.append(list(words)))
     return commands

@@ -39,19 +39,16 @@ def test_what_is_denied_is_told_in_the_words_of_7_2(login: Any) -> None:
     assert bob.call("PUBLISH", "c1", "m") == 0
 
 
-def test_the_default_user_takes_the_fast_path_and_a_restricted_one_does_not(client: Any, login: Any) -> None:
-    assert not client.session.guarded
-    assert not login("+@all", "~*", "&*", name="all").session.guarded
-    assert login("+@all", "~*").session.guarded
+def test_only_a_restricted_user_has_permissions_to_check(client: Any, login: Any) -> None:
+    assert client.session.rights is None
+    assert login("+@all", "~*", "&*", name="all").session.rights is None
+    assert login("+@all", "~*").session.rights is not None
 
 
-def test_commands_of_pipelines_are_each_looked_at(node: Any, login: Any) -> None:
-    bob = login("+@all", "~a")
-    out: list[bytes] = []
-    requests = [[b"SET", b"a", b"1"], [b"get", b"b"], [b"GET", b"a"], [b"MGET", b"a", b"b"]]
-    node.dispatcher.serve(bob.session, requests, out)
+def test_each_command_of_a_pipeline_is_checked(login: Any) -> None:
+    replies = login("+@all", "~a").feed(b"SET a 1\r\nget b\r\nGET a\r\nMGET a b\r\n")
     denied = b"-NOPERM No permissions to access a key\r\n"
-    assert out == [b"+OK\r\n", denied, b"$1\r\n1\r\n", denied]
+    assert replies == b"+OK\r\n" + denied + b"$1\r\n1\r\n" + denied
 
 
 def test_a_change_holds_for_the_next_command(client: Any, login: Any) -> None:
@@ -60,13 +57,11 @@ def test_a_change_holds_for_the_next_command(client: Any, login: Any) -> None:
     assert bob.error("GET", "k").startswith("NOPERM")
     client.call("ACL", "SETUSER", "bob", "+@all")
     assert bob.call("GET", "k") is None
-    assert not bob.session.guarded
+    assert bob.session.rights is None
 
 
-def test_who_changes_itself_in_a_pipeline_is_bound_at_once(node: Any, client: Any) -> None:
-    out: list[bytes] = []
-    node.dispatcher.serve(client.session, [[b"ACL", b"SETUSER", b"default", b"-get"], [b"GET", b"k"]], out)
-    assert out[1].startswith(b"-NOPERM")
+def test_who_changes_itself_in_a_pipeline_is_bound_at_once(client: Any) -> None:
+    assert client.feed(b"ACL SETUSER default -get\r\nGET k\r\n").startswith(b"+OK\r\n-NOPERM")
 
 
 def test_a_refused_command_breaks_the_transaction(login: Any) -> None:

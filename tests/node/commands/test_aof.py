@@ -31,20 +31,21 @@ def node(tmp_path: Path) -> Iterator[Node]:
 
 def test_waitaof_waits_for_the_turns_end(client: Any) -> None:
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0], "nothing was written yet"
-    client.call("SET", "a", "1")
-    assert client.raw("WAITAOF", 1, 0, 0) is None
-    client.node.reactor.settle()
-    assert client.transport.sent == b"*2\r\n:1\r\n:0\r\n"
+    client.transport.unread = b"SET a 1\r\nWAITAOF 1 0 0\r\n"
+    client.node.loop.serve_input_of(client.session)
+    assert client.session.blocked is not None
+    client.node.loop.settle()
+    assert client.transport.sent == b"+OK\r\n*2\r\n:1\r\n:0\r\n"
 
 
 def test_waitaof_times_out_and_tells_what_there_is(client: Any) -> None:
     node = client.node
     client.call("SET", "a", "1")
-    node.reactor.settle()
+    node.loop.settle()
     others = list(node.replication.primary.acks.on_ack)
     assert client.raw("WAITAOF", 1, 1, 100) is None
     assert client.session.blocked is not None
-    node.clients._time_out(client.session, client.session.blocked)
+    node.timers.run_due(node.clock.steady_ms + 100)
     assert client.transport.sent == b"*2\r\n:1\r\n:0\r\n"
     assert node.replication.primary.acks.on_ack == others
 
@@ -86,7 +87,7 @@ def test_waitaof_counts_replicas_by_what_they_have_on_disk(client: Any, new_clie
     replica.raw("PSYNC", "?", "-1")
     client.call("SET", "a", "1")
     assert client.raw("WAITAOF", 0, 1, 0) is None
-    client.node.reactor.settle()
+    client.node.loop.settle()
     assert b"GETACK" in replica.transport.sent
     offset = client.node.replication.stream.offset
     replica.raw("REPLCONF", "ACK", offset)

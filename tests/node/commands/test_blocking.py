@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from propagated import on_propagated
+
 PAYLOAD = object()
 
 
@@ -11,7 +13,7 @@ PAYLOAD = object()
 def told(node):
     """What replicas are told, with the database."""
     commands = []
-    node.after.sinks.append(lambda db, words: commands.append((db, *words)))
+    on_propagated(node, lambda db, words: commands.append((db, *words)))
     return commands
 
 
@@ -292,7 +294,7 @@ def test_an_entry_for_a_group_of_very_many_consumers_does_not_try_them_all(clien
     ]
     node.clock.now_ms += 1
     client.call("XADD", "s", "1-1", "f", "v")
-    tried = [waiter for waiter in waiters if waiter.session.call.now_ms == node.clock.now_ms]
+    tried = [waiter for waiter in waiters if waiter.session.now_ms == node.clock.now_ms]
     assert tried == waiters[:2]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.base.guards import Guard
+from node.base.state import StateFlag
 
 REDIRECT = b"-REDIRECT primary.example:7000\r\n"
 
@@ -14,7 +14,8 @@ def replica(client):
     """A client of a replica, which has said that it can follow."""
     client.call("SET", "k", "v")
     client.node.replication.follower.primary = ("primary.example", 7000)
-    client.node.guards.set(Guard.REPLICA, True)
+    client.node.policy.is_replica = True
+    client.node.server_state.set(StateFlag.REPLICA, True)
     assert client.call("CLIENT", "CAPA", "what-is-not-known", "Redirect") == b"OK"
     return client
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.client.session import Block
+from node.client.blocks import Block
 
 _FIELDS = (
     "id addr laddr fd name age idle flags capa db sub psub ssub multi watch qbuf qbuf-free argv-mem "
@@ -107,8 +107,9 @@ class TestKill:
         assert client.call("CLIENT", "KILL", "LADDR", "127.0.0.1:2") == 1
         assert other.transport.closed
         assert not client.transport.closed
-        other.transport.closed = False
+        other = new_client()
         assert client.call("CLIENT", "KILL", "ADDR", "127.0.0.1:1", "SKIPME", "no") == 2
+        assert other.transport.closed
         assert client.transport.closed
 
     def test_by_age(self, client, new_client, advance):
@@ -142,7 +143,7 @@ class TestReply:
         node.clients.block(client.session, Block(b"list", None, lambda: b"*-1\r\n", lambda: None))
         node.clients.unblock(client.session, b"+late\r\n")
         assert client.transport.sent == b""
-        assert client.transport.resumed == 1
+        assert client.call("CLIENT", "REPLY", "ON") == b"OK"
 
 
 class TestUnblock:
@@ -178,7 +179,7 @@ class TestPause:
         assert client.call("GET", "k") is None
         assert client.raw("CLIENT", "UNPAUSE") == b"+OK\r\n"
         assert other.session.blocked is None
-        assert other.transport.resumed == 1
+        assert other.transport.sent == b"+OK\r\n"
 
     def test_all_commands_wait_until_the_time_is_over(self, node, client, new_client, advance):
         other = new_client()

@@ -16,7 +16,7 @@ def four(client, new_client, advance):
     client.call("CLIENT", "NO-EVICT", "on")
     for request in ("SETNAME beta", "SETINFO lib-name redis-py", "SETINFO lib-ver 5.1", "CAPA redirect"):
         made.b.call("CLIENT", *request.split())
-    made.b.session.call.db = client.node.databases[3]
+    made.b.session.db = client.node.databases[3]
     made.b.session.address = b"[::1]:5"
     made.s.call("SUBSCRIBE", "x")
     made.m.session.created_ms -= 100_000

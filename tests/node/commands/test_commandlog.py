@@ -6,8 +6,6 @@ import time
 
 import pytest
 
-from node.dispatch import dispatcher
-
 
 @pytest.fixture
 def log(client):
@@ -33,32 +31,28 @@ def test_an_entry(client, log):
     assert 0 <= took_us < 1_000_000
 
 
-def test_only_what_takes_the_threshold_is_logged(client, monkeypatch):
-    step_ns = 0
-    readings = [0]
+def test_only_what_takes_the_threshold_is_logged(client, node):
+    def slow(_client, _argv) -> bytes:
+        time.sleep(0.1)
+        return b":0\r\n"
 
-    def clock() -> int:
-        readings[0] += step_ns
-        return readings[0]
-
-    monkeypatch.setattr(dispatcher, "perf_counter_ns", clock)
-    client.call("CONFIG", "SET", "slowlog-log-slower-than", 5000)
-    step_ns = 4_999_999
+    node.table.lookup(b"LASTSAVE").run = slow
+    client.call("CONFIG", "SET", "slowlog-log-slower-than", 10_000_000)
+    client.call("LASTSAVE")
+    client.call("CONFIG", "SET", "slowlog-log-slower-than", 100_000)
     client.call("GET", "fast")
-    step_ns = 5_000_000
-    client.call("GET", "slow")
-    client.call("ECHO", "slow")
+    start_s = time.monotonic()
+    client.call("lastsave")
+    took_us = (time.monotonic() - start_s) * 1e6
     client.call("CONFIG", "SET", "slowlog-log-slower-than", -1)
-    client.call("GET", "unseen")
-    entries = client.call("SLOWLOG", "GET")
-    assert [(entry[2], entry[3]) for entry in entries] == [
-        (5000, [b"ECHO", b"slow"]),
-        (5000, [b"GET", b"slow"]),
-    ]
+    client.call("LASTSAVE")
+    [entry] = client.call("SLOWLOG", "GET")
+    assert entry[3] == [b"lastsave"]
+    assert 100_000 <= entry[2] <= took_us
 
 
 def test_pipelined_requests_are_logged_each(client, log):
-    client.node.dispatcher.serve(client.session, [[b"GET", b"a"], [b"GET", b"b"], [b"GET", b"c"]], [])
+    client.feed(b"GET a\r\nGET b\r\nGET c\r\n")
     assert log() == [[b"GET", b"c"], [b"GET", b"b"], [b"GET", b"a"]]
 
 

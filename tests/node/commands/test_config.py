@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from node.client.locality import is_local, may_use
 from node.config.config import Config
 from node.config.table import DIR, ENABLE_PROTECTED_CONFIGS, TIMEOUT
 from node.resp.encode import RESP3
-from node.client.locality import is_local, may_use
 
 
 def test_get_answers_a_map(client):
     assert client.raw("CONFIG", "GET", "maxclients") == b"*2\r\n$10\r\nmaxclients\r\n$5\r\n10000\r\n"
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     assert client.call("CONFIG", "GET", "ht*", "hz") == {b"hz": b"10"}
 
 
@@ -30,7 +30,7 @@ def test_the_answer_with_everything_is_kept_until_a_value_changes(client):
     assert told()[b"hz"] == b"20"
     client.node.config.store(TIMEOUT, 7)
     assert told()[b"timeout"] == b"7"
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     assert client.call("CONFIG", "GET", "*")[b"hz"] == b"20"
 
 

@@ -49,14 +49,14 @@ def test_a_refused_hello_changes_nothing(client):
     client.error("HELLO", 3, "AUTH", "default")
     client.error("HELLO", 3, "AUTH", "nobody", "x", "SETNAME", "me")
     assert client.call("CLIENT", "GETNAME") is None
-    assert client.session.call.reply.version == 2
+    assert client.session.reply.version == 2
 
 
 def test_without_login_only_hello_auth_reset_and_quit_are_served(locked):
     assert locked.error("GET", "k") == _NOAUTH
     assert locked.error("PING") == _NOAUTH
     assert locked.error("HELLO", 3).startswith("NOAUTH HELLO must be called with the client already")
-    assert locked.session.call.reply.version == 2
+    assert locked.session.reply.version == 2
     assert locked.raw("RESET") == b"+RESET\r\n"
     assert locked.raw("QUIT") == b"+OK\r\n"
 
@@ -125,9 +125,7 @@ def test_reset_is_refused_to_replicas(client):
 
 
 def test_quit_closes_after_its_reply_and_serves_nothing_behind_it(node, client):
-    out: list[bytes] = []
-    done = node.dispatcher.serve(client.session, [[b"QUIT"], [b"SET", b"k", b"v"]], out)
-    assert (out, done) == ([b"+OK\r\n"], 1)
+    assert client.feed(b"QUIT\r\nSET k v\r\n") == b"+OK\r\n"
     assert client.transport.closed
     assert node.databases[0].count == 0
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from propagated import on_propagated
+
 FAR_S = 33_177_117_420
 
 
@@ -11,7 +13,7 @@ FAR_S = 33_177_117_420
 def told(client):
     """What replicas are told."""
     commands = []
-    client.node.after.sinks.append(lambda _db, words: commands.append(b" ".join(words)))
+    on_propagated(client.node, lambda _db, words: commands.append(b" ".join(words)))
     return commands
 
 
@@ -19,7 +21,7 @@ def told(client):
 def events(client):
     """(event, key) of everything that has changed."""
     seen = []
-    client.node.after.watchers.append(lambda log: seen.extend(change[1:3] for change in log))
+    client.node.effects.watchers.append(lambda log: seen.extend(change[1:3] for change in log))
     return seen
 
 
@@ -145,7 +147,7 @@ def test_for_commands_of_the_primary_nothing_is_over(client, advance):
 @pytest.mark.parametrize(("lazy", "removal"), [("no", b"DEL"), ("yes", b"UNLINK")])
 def test_lazyfree_says_how_a_removal_is_propagated(client, advance, lazy, removal):
     propagated = []
-    client.node.after.sinks.append(lambda _db, words: propagated.append(words))
+    on_propagated(client.node, lambda _db, words: propagated.append(words))
     client.call("SET", "k", "v")
     restore = ("RESTORE", "k", 1, client.call("DUMP", "k"), "ABSTTL", "REPLACE")
     for directive, requests in (

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from propagated import on_propagated
+
 LIBRARY = """#!lua name=mine
 local function add(keys, args) return redis.call('INCRBY', keys[1], args[1]) end
 redis.register_function('add', add)
@@ -131,7 +133,7 @@ def test_dump_and_restore(client: Any) -> None:
 
 def test_replicas_are_told_libraries_and_effects(node: Any, client: Any) -> None:
     told: list[list[bytes]] = []
-    node.after.sinks.append(lambda _index, argv: told.append(argv))
+    on_propagated(node, lambda _index, argv: told.append(argv))
     client.call("FUNCTION", "LOAD", LIBRARY)
     client.call("FCALL", "add", 1, "k", 5)
     client.call("FUNCTION", "DELETE", "mine")

@@ -20,7 +20,7 @@ def signed(body: bytes) -> bytes:
 def events(client):
     """(event, key, database) of everything that has changed."""
     seen = []
-    client.node.after.watchers.append(lambda log: seen.extend(change[1:] for change in log))
+    client.node.effects.watchers.append(lambda log: seen.extend(change[1:] for change in log))
     return seen
 
 
@@ -144,7 +144,7 @@ def test_copy_to_another_database(client, events):
     assert client.call("COPY", "a", "b", "DB", "3") == 1
     assert events == [(b"copy_to", b"b", 3)]
     assert client.call("EXISTS", "b") == 0
-    client.session.call.db = client.node.databases[3]
+    client.session.db = client.node.databases[3]
     assert client.call("PTTL", "b") == 100
 
 
@@ -162,7 +162,7 @@ def test_move_takes_value_and_deadline(client, events):
     assert client.call("MOVE", "a", "1") == 1
     assert events == [(b"move_from", b"a", 0), (b"move_to", b"a", 1)]
     assert client.call("EXISTS", "a") == 0
-    client.session.call.db = client.node.databases[1]
+    client.session.db = client.node.databases[1]
     assert (client.call("GET", "a"), client.call("PTTL", "a")) == (b"1", 100)
     for database in client.node.databases:
         database.check()

@@ -75,7 +75,7 @@ def test_the_outcome_of_hincrbyfloat_is_told(client, told):
 def test_hgetall_is_a_map_in_resp3(client):
     client.call("HSET", "h", "a", "1")
     assert client.raw("HGETALL", "h") == b"*2\r\n$1\r\na\r\n$1\r\n1\r\n"
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     assert client.raw("HGETALL", "h") == b"%1\r\n$1\r\na\r\n$1\r\n1\r\n"
     assert client.raw("HGETALL", "missing") == b"%0\r\n"
 
@@ -126,7 +126,7 @@ def test_hrandfield_with_a_negative_count_repeats(client, size):
 
 def test_hrandfield_pairs_are_arrays_in_resp3(client):
     client.call("HSET", "h", "a", "1")
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     assert client.raw("HRANDFIELD", "h", -1, "WITHVALUES") == b"*1\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n"
 
 

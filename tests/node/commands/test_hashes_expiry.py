@@ -394,7 +394,7 @@ def test_reading_does_not_stop_for_all_that_has_expired(client, advance, told, d
     advance(10)
     for left in (1500, 500):
         assert client.call("HGETALL", "h") == []
-        assert len(client.session.call.peek(b"h")) == left
+        assert len(client.session.peek(b"h")) == left
     database.check()
     assert client.call("HRANDFIELD", "h", 5) == []
     assert client.call("EXISTS", "h") == 0

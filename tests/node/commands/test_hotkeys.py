@@ -62,12 +62,12 @@ def test_tracking_ends_by_itself_and_what_it_found_stays(client, node, advance):
     assert client.call("INFO", "hotkeys") == b"# Hotkeys\r\n"
 
 
-def test_nothing_is_looked_at_closer_when_nothing_is_tracked(client, node):
-    usual = (node.closer_look.from_bytes, node.timing.by_run)
+def test_costs_are_counted_only_while_keys_are_tracked(client, node):
+    assert node.closer_look.costs is None
     client.call("HOTKEYS", "START", "METRICS", 1, "CPU")
-    assert (node.closer_look.from_bytes, node.timing.by_run) == (0, False)
+    assert node.closer_look.costs is not None
     client.call("HOTKEYS", "STOP")
-    assert (node.closer_look.from_bytes, node.timing.by_run) == usual == (1 << 20, True)
+    assert node.closer_look.costs is None
 
 
 # How costs are kept

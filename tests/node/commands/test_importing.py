@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.memory.eviction import OOM
+OOM = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n"
 
 
 @pytest.fixture

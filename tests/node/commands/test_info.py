@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import gc
 import os
-from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from node.client.blocks import Block
+from node.client.lines import not_at_rest
 from node.observe.info import Of
-from node.client.session import Block
 from waiting import wait_until
 
 _HEAD = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats"]
@@ -192,20 +192,20 @@ def test_the_main_thread_is_active_while_it_uses_the_processor(info):
     assert told["used_active_time_main_thread"] == pytest.approx(used_s)
 
 
-def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client):
+def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client, monkeypatch):
     """To ask 5,000 took as long as 500 commands, for every look of a dashboard."""
     asked = []
 
-    def output_bytes(client):
-        asked.append(client)
-        return len(client.transport.sent)
+    def spy(clients):
+        asked.extend(clients)
+        return not_at_rest(clients)
 
+    monkeypatch.setattr("node.observe.clients_survey.not_at_rest", spy)
     clients = [new_client() for _ in range(3000)]
-    for client in clients:
-        client.transport.output_bytes = partial(output_bytes, client)
-    clients[0].transport.sent = b"x" * 1000
     clients[1].session.is_replica = True
-    clients[1].transport.sent = b"x" * 50
+    for client, size in zip(clients, (1000, 50), strict=False):
+        client.transport.full = True
+        client.session.send(b"x" * size)
     info("default")
     assert not asked
     for step in range(1, 11):

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import itertools
+import time
 
 import pytest
 
 from node.observe import latency as observe_latency
-from node.dispatch import dispatcher
 
 
 @pytest.fixture
@@ -23,9 +22,9 @@ def at(monkeypatch):
 
 
 @pytest.fixture
-def spikes(client, node, at, monkeypatch):
-    """Records an event: (second, milliseconds) each. Commands take no time, however busy the machine is."""
-    monkeypatch.setattr(dispatcher, "perf_counter_ns", lambda: 0)
+def spikes(client, node, at):
+    """Records an event: (second, milliseconds) each. Commands cause none, however busy the machine is."""
+    node.timing.on_slow.clear()
     client.call("CONFIG", "SET", "latency-monitor-threshold", 10)
 
     def record(event: bytes, *samples: tuple[int, float]) -> None:
@@ -65,15 +64,20 @@ def test_reset_forgets_some_or_all(client, spikes):
     assert client.call("LATENCY", "HISTORY", "b") == []
 
 
-@pytest.mark.parametrize(("request_line", "event"), [("KEYS x", b"command"), ("GET x", b"fast-command")])
-def test_slow_commands_are_events_by_their_flag(client, node, monkeypatch, request_line, event):
-    client.call("CONFIG", "SET", "latency-monitor-threshold", 5)
-    readings = itertools.count(0, 7_000_000)
-    monkeypatch.setattr(dispatcher, "perf_counter_ns", lambda: next(readings))
-    client.call(*request_line.split())
-    monkeypatch.undo()
-    ((name, _, took_ms, worst_ms),) = client.call("LATENCY", "LATEST")
-    assert (name, took_ms, worst_ms) == (event, 7, 7)
+@pytest.mark.parametrize(("name", "event"), [(b"INFO", b"command"), (b"LASTSAVE", b"fast-command")])
+def test_slow_commands_are_events_by_their_flag(client, node, name, event):
+    def slow(_client, _argv) -> bytes:
+        time.sleep(0.1)
+        return b":0\r\n"
+
+    node.table.lookup(name).run = slow
+    client.call("CONFIG", "SET", "latency-monitor-threshold", 90)
+    start_s = time.monotonic()
+    client.call(name)
+    most_ms = (time.monotonic() - start_s) * 1000
+    ((recorded, _, took_ms, worst_ms),) = client.call("LATENCY", "LATEST")
+    assert recorded == event
+    assert 100 <= took_ms == worst_ms <= most_ms
 
 
 def test_rounds_of_expiry_and_forks_are_events(client, node):

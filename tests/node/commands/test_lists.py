@@ -13,7 +13,7 @@ from node.keyspace.changes import EventClass
 def events(client):
     """(class, event, key) of everything that has changed."""
     seen = []
-    client.node.after.watchers.append(lambda log: seen.extend(change[:3] for change in log))
+    client.node.effects.watchers.append(lambda log: seen.extend(change[:3] for change in log))
     return seen
 
 
@@ -52,7 +52,7 @@ def test_changes_are_recorded_by_redis_names(client, events, request_, expected)
     events.clear()
     client.raw(*request_.split())
     assert events == expected
-    client.session.call.db.check()
+    client.session.db.check()
 
 
 def test_small_lists_are_listpacks_as_in_redis_7_2(client):

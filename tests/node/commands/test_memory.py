@@ -19,11 +19,8 @@ def taken_by(client: Any, request: Callable[[int], list[bytes]]) -> int:
     """What the allocators say that so many requests, with numbers from 0 on, have taken for good."""
     gc.collect()
     before = usage().used_bytes
-    replies: list[bytes] = []
-    client.node.dispatcher.serve(client.session, [request(number) for number in range(COUNT)], replies)
-    assert len(replies) == COUNT
-    assert not any(reply.startswith(b"-") for reply in replies)
-    del replies
+    for number in range(COUNT):
+        assert not client.raw(*request(number)).startswith(b"-")
     return usage().used_bytes - before
 
 

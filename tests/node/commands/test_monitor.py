@@ -6,8 +6,6 @@ import re
 
 import pytest
 
-from node.base.guards import Guard
-
 
 @pytest.fixture
 def monitor(new_client):
@@ -66,12 +64,12 @@ def test_what_fails_is_told(client, monitor):
 
 
 def test_pipelined_requests_are_told_each(client, monitor):
-    client.node.dispatcher.serve(client.session, [[b"GET", b"a"], [b"GET", b"b"]], [])
+    client.feed(b"GET a\r\nGET b\r\n")
     assert lines(monitor) == ['[0 127.0.0.1:1] "GET" "a"', '[0 127.0.0.1:1] "GET" "b"']
 
 
 def test_a_second_monitor_has_no_reply_and_changes_nothing(client, monitor):
-    assert monitor.raw("MONITOR") == b""
+    assert monitor.raw("MONITOR") is None
     client.call("PING")
     assert len(lines(monitor)) == 1
 
@@ -104,10 +102,9 @@ def test_reset_and_the_end_of_the_connection_end_it(client, node, new_client, mo
     monitor.transport.sent = b""
     client.call("PING")
     assert monitor.transport.sent == b""
-    assert Guard.MONITORED in node.guards
-    node.clients.remove(other.session)
-    assert Guard.MONITORED not in node.guards
-    assert node.dispatcher.monitor is None
+    assert list(node.monitors.clients) == [other.session.id]
+    other.session.close()
+    assert not node.monitors.clients
     client.call("GET", "a")
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.persistence.saving import SaveError
 
@@ -103,13 +103,13 @@ class TestLoading:
 class TestDisk:
     def test_writes_and_ping_are_refused_and_reads_are_not(self, client, node):
         client.call("SET", "k", "v")
-        node.guards.set(Guard.DISK, True)
+        node.server_state.set(StateFlag.SAVE_FAILED, True)
         for request in (["SET", "k", "w"], ["PING"], ["DEL", "k"], ["EXPIRE", "k", "1"], ["FLUSHALL"]):
             assert client.error(*request).startswith("MISCONF ")
         assert client.call("GET", "k") == b"v"
         client.call("MULTI")
         assert client.error("SET", "k", "w").startswith("MISCONF ")
-        node.guards.set(Guard.DISK, False)
+        node.server_state.set(StateFlag.SAVE_FAILED, False)
         assert client.error("EXEC").startswith("EXECABORT")
         assert client.call("SET", "k", "w") == b"OK"
 

@@ -11,6 +11,8 @@ import hiredis
 import pytest
 import redis
 
+from propagated import on_propagated
+
 _CLOCKS_APART_MS = 5000
 
 JUDGES = {"past": "redis-8/redis-server"}
@@ -393,7 +395,7 @@ def _same_time(a: bytes, b: bytes) -> bool:
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_replicas_are_told_what_redis_server_tells(client, told_by_redis, name):
     told: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _db, words: told.append(list(words)))
+    on_propagated(client.node, lambda _db, words: told.append(list(words)))
     client.call("CONFIG", "SET", "lazyfree-lazy-expire", "no", "lazyfree-lazy-server-del", "no")  # as there
     client.call("SET", "k", "hello")
     payload = client.call("DUMP", "k")
@@ -411,6 +413,6 @@ def test_a_claim_of_an_entry_that_is_gone_is_told_as_an_acknowledgement(client):
     for line in ("XADD s 1-1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XDEL s 1-1"):
         client.call(*line.split())
     told: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _db, words: told.append(list(words)))
+    on_propagated(client.node, lambda _db, words: told.append(list(words)))
     client.call("XAUTOCLAIM", "s", "g", "c", 0, "0")
     assert told == [[b"XACK", b"s", b"g", b"1-1"]]

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
-from node.dispatch import pubsub
 from node.config import table as directives
+from node.dispatch import pubsub
+from propagated import on_propagated
 from told import told_by
 
 
@@ -50,12 +51,7 @@ def test_a_message_to_oneself_comes_behind_the_reply(subscriber):
 
 
 def test_messages_keep_their_order_in_a_pipeline(subscriber):
-    requests = [
-        [b"PUBLISH", b"c", b"1"], [b"GET", b"k"], [b"UNSUBSCRIBE", b"c"], [b"PUBLISH", b"c", b"2"], [b"PING"]
-    ]  # fmt: skip
-    out: list[bytes] = []
-    subscriber.node.dispatcher.serve(subscriber.session, requests, out)
-    assert b"".join(out) == (
+    assert subscriber.feed(b"PUBLISH c 1\r\nGET k\r\nUNSUBSCRIBE c\r\nPUBLISH c 2\r\nPING\r\n") == (
         b":1\r\n" + push(b"message", b"c", b"1") + b"_\r\n"
         + b">3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:1\r\n" + b":0\r\n+PONG\r\n"
     )  # fmt: skip
@@ -79,8 +75,7 @@ def test_client_reply_holds_no_push_back(other, subscriber):
     subscriber.raw("CLIENT", "REPLY", "OFF")
     other.raw("PUBLISH", "c", "m")
     assert sent(subscriber) == push(b"message", b"c", b"m")
-    assert subscriber.raw("SUBSCRIBE", "d") in (None, b"")
-    assert sent(subscriber) == b">3\r\n$9\r\nsubscribe\r\n$1\r\nd\r\n:3\r\n"
+    assert subscriber.raw("SUBSCRIBE", "d") == b">3\r\n$9\r\nsubscribe\r\n$1\r\nd\r\n:3\r\n"
     assert subscriber.raw("PUBLISH", "d", "m") == push(b"message", b"d", b"m")
 
 
@@ -106,14 +101,14 @@ def test_nothing_is_left_of_a_client_that_has_gone(node, subscriber):
     node.clients.remove(subscriber.session)
     for name, value in told_by(node.pubsub.info_clients(), node.pubsub.info_stats()).items():
         assert value == 0, name
-    assert node.pubsub._matching.match(b"pat") == []
+    assert node.pubsub.patterns.match(b"pat") == []
 
 
 def test_reset_ends_subscriptions_without_a_word(subscriber, client):
     assert subscriber.raw("RESET") == b"+RESET\r\n"
     assert client.raw("PUBLISH", "c", "m") == b":0\r\n"
     assert subscriber.raw("GET", "k") == b"$-1\r\n"
-    assert not subscriber.session.guarded
+    assert subscriber.session.subscriptions is None
 
 
 def test_a_slot_that_moves_away_takes_its_shard_channels(node, subscriber, client):
@@ -130,32 +125,36 @@ def test_a_slot_that_moves_away_takes_its_shard_channels(node, subscriber, clien
 # Very many
 
 
-def test_who_publishes_to_very_many_goes_on_in_the_next_turn(node, client, subscriber, monkeypatch, advance):
-    monkeypatch.setattr(pubsub, "TURN_MESSAGES", 3)
-    requests = [[b"PUBLISH", b"c", b"%d" % number] for number in range(8)]
-    done = 0
-    for turn in range(3):
-        out: list[bytes] = []
-        done += node.dispatcher.serve(client.session, requests[done:], out)
-        assert len(out) == min(3, 8 - 3 * turn)
-        if turn < 2:
-            assert client.session.blocked is not None
-            assert list(node.clients.blocked.values()) == []
-            assert client.transport.resumed == turn
-            advance(1)
-            node.timers.run_due(node.clock.now_ms)
-            assert client.session.blocked is None
-    assert done == 8
-    assert sent(subscriber) == b"".join(push(b"message", b"c", b"%d" % number) for number in range(8))
+@pytest.fixture
+def crowd(new_client):
+    """Subscribers of c. A hundred messages to them are the limit of a turn."""
+    clients = [new_client() for _ in range(pubsub.TURN_MESSAGES // 100)]
+    for each in clients:
+        each.raw("HELLO", 3)
+        each.raw("SUBSCRIBE", "c")
+    return clients
 
 
-def test_a_publisher_that_waits_for_its_turn_may_go(node, client, subscriber, monkeypatch, advance):
-    monkeypatch.setattr(pubsub, "TURN_MESSAGES", 1)
-    client.raw("PUBLISH", "c", "m")
-    node.clients.remove(client.session)
+def test_who_publishes_to_very_many_goes_on_in_the_next_turn(node, client, crowd, advance):
+    reply = b":%d\r\n" % len(crowd)
+    assert client.feed(b"".join(b"PUBLISH c %d\r\n" % number for number in range(250))) == reply * 100
+    for count in (100, 50):
+        assert client.session.blocked is not None
+        assert not node.clients.blocked
+        advance(1)
+        node.timers.run_due(node.clock.now_ms)
+        assert sent(client) == reply * count
+    assert client.session.blocked is None
+    assert sent(crowd[0]) == b"".join(push(b"message", b"c", b"%d" % number) for number in range(250))
+
+
+def test_a_publisher_that_waits_for_its_turn_may_go(node, client, crowd, advance):
+    client.feed(b"PUBLISH c m\r\n" * 101)
+    assert client.session.blocked is not None
+    client.session.close()
     advance(1)
     node.timers.run_due(node.clock.now_ms)
-    assert client.transport.resumed == 0
+    assert sent(crowd[0]) == push(b"message", b"c", b"m") * 100
 
 
 # What others see
@@ -188,8 +187,7 @@ def test_what_is_published_is_told_to_replicas_and_to_no_file(node, client, told
     def write(_db, words):
         filed.append(words)
 
-    node.after.sinks.append(write)
-    node.after.files.append(write)
+    node.propagation.files.append(on_propagated(node, write))
     client.raw("PUBLISH", "c", "m")
     client.raw("SPUBLISH", "s", "m")
     client.raw("MULTI")

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import fnmatch
-from types import SimpleNamespace
 
 import hiredis
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gossip.slots import key_slot
+from gossip.slots import SLOT_COUNT, key_slot
+from node.client.client import Client
 from node.commands import load_all
 from node.engine.keyspace.partition import BUCKET_KEYS
 from node.keyspace.changes import Changes
 from node.keyspace.database import PARTITION_KEYS, Database, Policy
 from node.registry.spec import DECLARED
-from node.resp.encode import RESP2
 
 load_all()
 SCAN = next(spec.handler for spec in DECLARED if spec.name == b"SCAN")
@@ -24,10 +23,9 @@ SCAN = next(spec.handler for spec in DECLARED if spec.name == b"SCAN")
 
 def scan(database: Database, cursor: int, count: int) -> tuple[int, list[bytes]]:
     """SCAN without the rest of a node."""
-    session = SimpleNamespace(from_primary=False, rights=None, deny_blocking=False)
-    call = SimpleNamespace(db=database, changes=Changes(), now_ms=0, reply=RESP2, session=session)
+    client = Client(1, [database], Changes(), bytearray(b"\x01" * SLOT_COUNT))
     reader = hiredis.Reader()
-    reader.feed(SCAN(call, [b"SCAN", b"%d" % cursor, b"COUNT", b"%d" % count]))
+    reader.feed(SCAN(client, [b"SCAN", b"%d" % cursor, b"COUNT", b"%d" % count]))
     cursor, names = reader.gets()
     return int(cursor), names
 

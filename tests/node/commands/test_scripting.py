@@ -9,8 +9,9 @@ from typing import Any
 import hiredis
 import pytest
 
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.config.table import BUSY_REPLY_THRESHOLD
+from propagated import on_propagated
 
 SHA_OF_ONE = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
 
@@ -128,7 +129,7 @@ def test_flags(client: Any) -> None:
 
 def test_what_a_script_writes_is_told_as_one(node: Any, client: Any) -> None:
     told: list[list[bytes]] = []
-    node.after.sinks.append(lambda _index, argv: told.append(argv))
+    on_propagated(node, lambda _index, argv: told.append(argv))
     client.call("EVAL", "redis.call('SET', 'a', 1) redis.call('GET', 'a') return redis.call('INCR', 'a')", 0)
     assert told == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
     told.clear()
@@ -202,7 +203,7 @@ def test_kill_without_a_script(client: Any) -> None:
 
 
 class Meddler:
-    """Stands for the reactor while a script is slow: other clients' requests, one at each look."""
+    """Stands for the event loop while a script is slow: other clients' requests, one at each look."""
 
     def __init__(self, node: Any, requests: list[tuple[Any, tuple[str, ...]]]) -> None:
         node.config.store(BUSY_REPLY_THRESHOLD, 1)
@@ -210,7 +211,7 @@ class Meddler:
         self.requests = requests
         self.replies: list[bytes] = []
 
-    def __call__(self, _session: Any) -> None:
+    def __call__(self) -> None:
         if self.requests:
             client, request = self.requests.pop(0)
             self.replies.append(client.raw(*request))
@@ -278,7 +279,7 @@ def test_shutdown_ends_a_script_that_wrote_and_nobody_is_told(
     node: Any, client: Any, new_client: Callable[[], Any]
 ) -> None:
     told: list[list[bytes]] = []
-    node.after.sinks.append(lambda _index, argv: told.append(argv))
+    on_propagated(node, lambda _index, argv: told.append(argv))
     meddler = Meddler(node, [(new_client(), ("SHUTDOWN",)), (new_client(), ("SHUTDOWN", "NOSAVE"))])
     assert client.error("EVAL", "redis.call('SET', 'a', 1) " + LOOP, 0).startswith(
         "ERR The script was stopped"
@@ -289,15 +290,17 @@ def test_shutdown_ends_a_script_that_wrote_and_nobody_is_told(
 
 
 @pytest.mark.internal_errors
-def test_a_script_cannot_catch_an_internal_error(node: Any, client: Any) -> None:
-    def broken(_call: object, _argv: object) -> bytes:
+def test_a_script_cannot_catch_an_internal_error(
+    node: Any, client: Any, new_client: Callable[[], Any]
+) -> None:
+    def broken(_client: object, _argv: object) -> bytes:
         raise AssertionError("a bug")
 
-    node.table.lookup(b"ECHO").run = broken  # which no compiled code runs in its place
+    node.table.lookup(b"LASTSAVE").run = broken  # its handler is in Python
     with pytest.raises(hiredis.ReplyError, match="Internal error"):
-        client.call("EVAL", "while true do pcall(redis.call, 'ECHO', 'a') end", 0)
+        client.call("EVAL", "while true do pcall(redis.call, 'LASTSAVE') end", 0)
     assert (node.stats.internal_errors, client.transport.closed) == (1, True)
-    assert client.call("EVAL", "return 1", 0) == 1
+    assert new_client().call("EVAL", "return 1", 0) == 1
 
 
 def test_info(client: Any) -> None:
@@ -322,13 +325,15 @@ SET = "return redis.call('SET', KEYS[1], 'v')"
 
 
 @pytest.fixture
-def full(node: Any) -> Any:
+def full(node: Any, client: Any, nothing_waits: None) -> Callable[[bool], None]:
     """Memory is used up, and nothing can be evicted; `False` makes room again."""
-    looks: list[bool] = [True]
-    node.scripting.runs.deps.is_full = lambda: looks[-1]
-    node.eviction.is_full = lambda: looks[-1]
-    node.guards.set(Guard.MEMORY, True)
-    return looks.append
+
+    def choose(is_full: bool) -> None:
+        client.call("CONFIG", "SET", "maxmemory", 1 if is_full else "1000gb")
+        node.server_state.set(StateFlag.OUT_OF_MEMORY, True)  # the flag alone refuses nothing
+
+    choose(True)
+    return choose
 
 
 def test_without_memory_the_first_write_that_may_need_some_is_refused(client: Any, full: Any) -> None:
@@ -427,10 +432,10 @@ def test_peers_are_heard_whether_it_is_slow_or_not(node: Any, client: Any) -> No
     assert heard
 
 
-# The short way of ordinary scripts
+# Statistics, permissions and names
 
 
-def test_the_short_way_counts_and_times_like_the_long_one(client: Any) -> None:
+def test_scripts_and_their_commands_are_counted(client: Any) -> None:
     script = "return redis.call('INCR', KEYS[1])"
     for _ in range(3):
         client.call("EVAL", script, 1, "k")

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from node.config.table import CLUSTER_ENABLED, ENABLE_DEBUG_COMMAND
+from propagated import on_propagated
 
 _DENIED = "ERR DEBUG command not allowed."
 
@@ -15,7 +16,7 @@ _DENIED = "ERR DEBUG command not allowed."
 def told(node):
     """What replicas and the AOF are told, as (database, command)."""
     heard: list[tuple[int, list[bytes]]] = []
-    node.after.sinks.append(lambda index, command: heard.append((index, command)))
+    on_propagated(node, lambda index, command: heard.append((index, command)))
     return heard
 
 

@@ -125,7 +125,7 @@ def test_thresholds_follow_config_set(client):
 
 def test_replies_are_sets_in_resp3(client):
     client.call("SADD", "s", "1")
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     for words in (["SMEMBERS", "s"], ["SINTER", "s"], ["SUNION", "s"], ["SDIFF", "s"], ["SPOP", "s", "1"]):
         assert client.raw(*words) == b"~1\r\n$1\r\n1\r\n"
         assert client.raw(words[0], "missing", *words[2:]) == b"~0\r\n"

@@ -104,7 +104,7 @@ def test_in_a_cluster_patterns_need_the_hash_tag_of_the_key(client, tmp_path, da
     config.store(CLUSTER_DATABASES, databases)
     config.store(DIR, str(tmp_path))
     node = Node(config)
-    call = type(client)(node).session.call
+    call = type(client)(node).session
 
     def run(request: str) -> bytes:
         words = request.encode().split()

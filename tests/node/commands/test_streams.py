@@ -19,7 +19,7 @@ STREAM = EventClass.STREAM
 
 
 def stream_at(node: Any, key: bytes) -> Stream:
-    value = node.new_call().peek(key)
+    value = node.new_client(0).peek(key)
     assert isinstance(value, Stream)
     value.check()
     return value
@@ -73,7 +73,7 @@ def test_an_entry_is_no_longer_than_can_be(client, node):
     """A gigabyte; the words are never looked at, so no memory is touched for them."""
     half = bytes(1 << 29)
     with pytest.raises(CommandError, match="Elements are too large to be stored"):
-        node.table.find(b"XADD").run(client.session.call, [b"XADD", b"s", b"*", b"f", half, b"", half])
+        node.table.find(b"XADD").run(client.session, [b"XADD", b"s", b"*", b"f", half, b"", half])
     assert client.call("EXISTS", "s") == 0
 
 
@@ -230,9 +230,7 @@ def test_every_reader_gets_the_entry_and_of_a_group_the_first(client, wait):
 def test_who_waits_gets_what_came_while_others_were_served_at_once(client, wait):
     """A whole pipeline of entries is one wake for each of them; COUNT holds."""
     waiting = wait("XREAD", "COUNT", 1, "BLOCK", 0, "STREAMS", "s", "$")
-    client.node.dispatcher.serve(
-        client.session, [[b"XADD", b"s", b"%d-0" % ms, b"f", b"v"] for ms in (5, 6)], []
-    )
+    client.feed(b"XADD s 5-0 f v\r\nXADD s 6-0 f v\r\n")
     assert sent(waiting) == ONE
 
 
@@ -249,7 +247,7 @@ def test_the_wait_ends_with_null(client, wait, advance, node, new_client, comman
     assert sent(waiting) == (b"*-1\r\n" if protocol == 2 else b"_\r\n")
     client.call("XADD", "s", "5-0", "f", "v")
     assert sent(waiting) == b""
-    assert not node.after.watchers
+    assert not node.effects.watchers
 
 
 def test_who_claims_hears_what_others_give_back(client, wait, told):
@@ -344,7 +342,7 @@ def test_who_waits_is_not_disturbed_by_acknowledgements(client, wait, node):
     node.clock.now_ms += 1
     client.call("XCLAIM", "s", "g", "c", 0, "1-0")
     assert client.call("XACK", "s", "g", "1-0") == 1
-    assert waiter.session.call.now_ms < node.clock.now_ms, "it was tried again"
+    assert waiter.session.now_ms < node.clock.now_ms, "it was tried again"
 
 
 def test_nobody_waits_where_it_is_not_allowed(client):
@@ -534,7 +532,7 @@ def test_a_replica_that_is_told_holds_the_same(client, node, told, seed, advance
     node.clock.now_ms = 10
     client.call("CONFIG", "SET", "stream-node-max-entries", 3)
     replica = Node(Config())
-    replica.clock.update = lambda: node.clock.now_ms  # type: ignore[method-assign]
+    replica.clock.is_stopped = True
     follower = type(client)(replica)
     follower.session.from_primary = True
 

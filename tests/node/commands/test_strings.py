@@ -6,6 +6,7 @@ import pytest
 
 from node.keyspace.changes import EventClass
 from node.resp.encode import RESP3
+from propagated import on_propagated
 
 INT64_MAX = 2**63 - 1
 FAR_MS = 33_177_117_420_123
@@ -16,7 +17,7 @@ WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value"
 def events(client):
     """(class, event, key) of everything that has changed."""
     seen = []
-    client.node.after.watchers.append(lambda log: seen.extend(change[:3] for change in log))
+    client.node.effects.watchers.append(lambda log: seen.extend(change[:3] for change in log))
     return seen
 
 
@@ -24,7 +25,7 @@ def events(client):
 def told(client):
     """What replicas are told."""
     commands = []
-    client.node.after.sinks.append(lambda _db, words: commands.append(words))
+    on_propagated(client.node, lambda _db, words: commands.append(words))
     return commands
 
 
@@ -50,7 +51,7 @@ def test_every_value_comes_back_byte_for_byte(client, value):
 
 def test_integers_are_stored_as_such(client):
     client.call("SET", "k", "123")
-    assert client.session.call.read(b"k") == 123
+    assert client.session.read(b"k") == 123
 
 
 @pytest.mark.parametrize(
@@ -149,13 +150,13 @@ def test_mget_and_lcs_and_other_types(client, foreign_key):
 
 
 def test_mget_writes_the_null_of_its_protocol(client):
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     assert client.raw("MGET", "missing") == b"*1\r\n_\r\n"
 
 
 def test_lcs_idx_is_a_map_in_resp3(client):
     client.call("MSET", "a", "xy", "b", "xz")
-    client.session.call.reply = RESP3
+    client.session.reply = RESP3
     assert client.call("LCS", "a", "b", "IDX") == {b"matches": [[[0, 0], [0, 0]]], b"len": 1}
 
 

@@ -21,7 +21,7 @@ ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 
 def told(client) -> bytes:
     """What was pushed since it was last asked for, a turn's broadcasts too."""
-    client.node.reactor.settle()
+    client.node.loop.settle()
     sent, client.transport.sent = client.transport.sent, b""
     return sent
 
@@ -84,9 +84,7 @@ class TestOrder:
         assert reader.raw("GET", "k") == b"_\r\n"
 
     def test_a_broadcast_to_the_writer_comes_with_the_end_of_the_turn(self, tracker):
-        client = tracker("BCAST")
-        assert client.raw("SET", "k", 1) == OK
-        assert told(client) == invalidate("k")
+        assert tracker("BCAST").feed(b"SET k 1\r\nPING\r\n") == OK + b"+PONG\r\n" + invalidate("k")
 
 
 class TestWhatIsRead:
@@ -186,10 +184,10 @@ class TestNoLoop:
 
     def test_broadcasts_of_others_changes(self, tracker, client):
         own = tracker("BCAST", "NOLOOP")
-        own.raw("MSET", "a", 1, "b", 1)
-        client.raw("SET", "c", 1)
-        client.raw("SET", "b", 1)
-        assert told(own) == invalidate("b", "c")
+        for writer, requests in ((own, b"MSET a 1 b 1\r\n"), (client, b"SET c 1\r\nSET b 1\r\n")):
+            writer.transport.unread = requests
+            writer.node.loop.serve_input_of(writer.session)  # both in one turn
+        assert told(own) == OK + invalidate("b", "c")
 
 
 class TestBound:
@@ -237,13 +235,14 @@ class TestLeaving:
         assert told(gone) == told(stays) == b""
         assert set(told_by(node.tracking.info_stats()).values()) == {0}
 
-    def test_nobody_looks_at_changes_while_nobody_tracks(self, tracker, node):
-        before = list(node.after.watchers)
+    def test_nothing_is_left_when_nobody_tracks(self, tracker, node):
+        invalidation = node.tracking.invalidation
         one, other = tracker(), tracker("BCAST")
-        assert node.after.watchers != before
+        assert invalidation.audiences
         one.raw("CLIENT", "TRACKING", "OFF")
         other.raw("RESET")
-        assert node.after.watchers == before
+        assert not invalidation.audiences
+        assert one.session.tracked is other.session.tracked is None
 
     def test_reset_ends_it(self, tracker, client):
         reader = tracker()
@@ -262,25 +261,12 @@ class TestLeaving:
         assert told(reader) == b""
 
 
-class TestFastPath:
-    """Only reads that must be remembered take the full path."""
+class TestCaching:
+    """CLIENT CACHING applies to the next command."""
 
-    def test_who_broadcasts_or_opts_in_keeps_it(self, tracker):
-        assert tracker().session.guarded
-        assert tracker("OPTOUT").session.guarded
-        assert not tracker("BCAST").session.guarded
-        client = tracker("OPTIN")
-        assert not client.session.guarded
-        client.raw("CLIENT", "CACHING", "YES")
-        assert client.session.guarded
-        client.raw("GET", "k")
-        assert not client.session.guarded
-
-    def test_caching_in_one_batch_of_requests(self, tracker, client, node):
-        """The path is chosen anew behind each request."""
+    def test_caching_in_one_batch_of_requests(self, tracker, client):
         reader = tracker("OPTIN")
-        batch = [[b"GET", b"a"], [b"CLIENT", b"CACHING", b"YES"], [b"GET", b"b"], [b"GET", b"c"]]
-        node.dispatcher.serve(reader.session, batch, [])
+        reader.feed(b"GET a\r\nCLIENT CACHING YES\r\nGET b\r\nGET c\r\n")
         client.raw("MSET", "a", 1, "b", 1, "c", 1)
         assert told(reader) == invalidate("b")
 
@@ -292,7 +278,7 @@ class TestFastPath:
         assert reader.raw("GET", "k") is None
         advance(50)
         node.timers.run_due(node.clock.now_ms)
-        assert reader.raw("GET", "k") == b"_\r\n"
+        assert told(reader) == b"_\r\n"
         client.raw("SET", "k", 1)
         assert told(reader) == invalidate("k")
 

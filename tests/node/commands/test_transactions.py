@@ -5,9 +5,13 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
-from node.base.guards import Guard
-from node.config.table import CLIENT_QUERY_BUFFER_LIMIT
-from node.dispatch import gates
+from node.app import wire_dispatch
+from node.app.node import Node
+from node.base.state import StateFlag
+from node.config.config import Config
+from node.dispatch.deps import CheckDeps
+from node.dispatch.propagation import TO_REPLICAS
+from propagated import on_propagated
 
 QUEUED = b"+QUEUED\r\n"
 NULL = b"*-1\r\n"
@@ -113,7 +117,7 @@ def test_who_waits_is_served_behind_the_transaction(client, other):
 
 def test_select_inside_moves_the_client(client):
     assert run(client, "SELECT 3", "SET k v") == b"*2\r\n+OK\r\n+OK\r\n"
-    assert client.session.call.db.index == 3
+    assert client.session.db.index == 3
 
 
 def test_a_reply_held_back_is_that_of_the_whole_transaction(client):
@@ -125,16 +129,13 @@ def test_a_reply_held_back_is_that_of_the_whole_transaction(client):
     assert client.raw("GET", "k") == b"$1\r\nv\r\n"
 
 
-def test_a_pipelined_transaction_leaves_the_fast_path_and_comes_back(client):
-    requests = [[b"SET", b"k", b"1"], [b"MULTI"], [b"INCR", b"k"], [b"EXEC"], [b"GET", b"k"]]
-    out: list[bytes] = []
-    assert client.node.dispatcher.serve(client.session, requests, out) == 5
-    assert out == [b"+OK\r\n", b"+OK\r\n", QUEUED, b"*1\r\n:2\r\n", b"$1\r\n2\r\n"]
-    assert not client.session.guarded
+def test_a_transaction_in_a_pipeline(client):
+    replies = client.feed(b"SET k 1\r\nMULTI\r\nINCR k\r\nEXEC\r\nGET k\r\n")
+    assert replies == b"+OK\r\n+OK\r\n" + QUEUED + b"*1\r\n:2\r\n$1\r\n2\r\n"
 
 
 def test_more_than_the_query_buffer_may_hold_ends_the_connection(client):
-    client.node.config.store(CLIENT_QUERY_BUFFER_LIMIT, 1 << 20)
+    client.call("CONFIG", "SET", "client-query-buffer-limit", 1 << 20)
     client.raw("MULTI")
     for _ in range(3):
         client.raw("SET", "k", b"x" * 400_000)
@@ -145,24 +146,27 @@ def test_more_than_the_query_buffer_may_hold_ends_the_connection(client):
 
 
 @pytest.mark.parametrize(
-    ("guard", "refusal"),
+    ("flag", "refusal"),
     [
-        (Guard.REPLICA, b"READONLY You can't write against a read only replica."),
-        (Guard.FEW_REPLICAS, b"NOREPLICAS Not enough good replicas to write."),
-        (Guard.LOADING, b"LOADING Shoal is loading the dataset in memory"),
-        (Guard.STALE, b"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."),
+        (StateFlag.REPLICA, b"READONLY You can't write against a read only replica."),
+        (StateFlag.FEW_REPLICAS, b"NOREPLICAS Not enough good replicas to write."),
+        (StateFlag.LOADING, b"LOADING Shoal is loading the dataset in memory"),
+        (
+            StateFlag.STALE,
+            b"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+        ),
     ],
 )
-def test_a_condition_that_came_while_queueing_refuses_exec(client, guard, refusal):
+def test_a_condition_that_came_while_queueing_refuses_exec(client, flag, refusal):
     queue(client, "GET k", "SET k v")
-    client.node.guards.set(guard, True)
+    client.node.server_state.set(flag, True)
     assert client.raw("EXEC") == b"-EXECABORT Transaction discarded because of: " + refusal + b"\r\n"
     assert client.raw("EXEC") == b"-ERR EXEC without MULTI\r\n"
 
 
 def test_a_transaction_that_only_reads_runs_on_a_replica(client):
     queue(client, "GET k")
-    client.node.guards.set(Guard.REPLICA, True)
+    client.node.server_state.set(StateFlag.REPLICA, True)
     assert client.raw("EXEC") == b"*1\r\n$-1\r\n"
     client.raw("MULTI")
     assert client.raw("SET", "k", "v")[:9] == b"-READONLY"
@@ -171,7 +175,7 @@ def test_a_transaction_that_only_reads_runs_on_a_replica(client):
 
 def test_a_transaction_of_commands_for_a_loading_node_runs_while_loading(client):
     queue(client, "ECHO a")
-    client.node.guards.set(Guard.LOADING, True)
+    client.node.server_state.set(StateFlag.LOADING, True)
     assert client.raw("EXEC") == b"*1\r\n$1\r\na\r\n"
 
 
@@ -185,14 +189,13 @@ def test_a_pause_for_writes_holds_exec_back_when_something_writes(client):
     assert client.raw("EXEC") is None
     assert client.session.blocked is not None
     client.node.clients.unpause("test")
-    assert client.session.queue is not None
-    assert client.raw("EXEC") == b"*1\r\n+OK\r\n"
+    assert client.session.transaction is not None
+    assert client.transport.sent == b"*1\r\n+OK\r\n"
 
 
 def test_multi_asks_for_a_login(client):
     client.node.config.set_many([(b"requirepass", b"secret")], is_loading=False)
     client.session.authenticated = False
-    client.session.update_guard()
     assert client.raw("MULTI") == b"-NOAUTH Authentication required.\r\n"
 
 
@@ -236,7 +239,7 @@ def test_what_is_told_differently_is_so_inside(client, told, node):
 
 def test_the_databases_of_changes_are_told(client):
     told = []
-    client.node.after.sinks.append(lambda index, words: told.append((index, *words)))
+    on_propagated(client.node, lambda index, words: told.append((index, *words)))
     run(client, "SELECT 1", "SET k v", "SELECT 2", "SET k v")
     assert told == [(1, b"MULTI"), (1, b"SET", b"k", b"v"), (2, b"SET", b"k", b"v"), (2, b"EXEC")]
 
@@ -254,8 +257,7 @@ def test_a_unit_inside_of_a_unit_is_part_of_it(client, told):
     dispatcher = node.dispatcher
 
     def run_one(*words):
-        command, _ = dispatcher.resolve(list(words))
-        return dispatcher.run_within(session, command, list(words), key_slot(words[1]))
+        return dispatcher.run_within(session, node.table.lookup(words[0]), list(words))
 
     with dispatcher.unit(session):
         run_one(b"SET", b"a", b"1")
@@ -263,23 +265,24 @@ def test_a_unit_inside_of_a_unit_is_part_of_it(client, told):
             assert run_one(b"INCR", b"a") == b":2\r\n"
         assert told == []
         assert run_one(b"LPUSH", b"a", b"1")[:10] == b"-WRONGTYPE"
+    node.loop.settle()
     assert told == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
-    assert not session.deny_blocking
+    assert not session.in_unit
 
 
 def test_what_only_replicas_are_told_is_in_no_file(client, told):
-    after, session = client.node.after, client.session
+    log, session = client.node.propagation, client.session
     filed: list[list[bytes]] = []
 
     def write(_db, words):
         filed.append(words)
 
-    after.sinks.append(write)
-    after.files.append(write)
-    after.propagate_to_replicas(0, [b"PUBLISH", b"c", b"m"])
+    log.files.append(on_propagated(client.node, write))
+    log.propagate(0, [b"PUBLISH", b"c", b"m"], TO_REPLICAS)
     with client.node.dispatcher.unit(session):
-        after.propagate(0, [b"SET", b"k", b"v"])
-        after.propagate_to_replicas(0, [b"PUBLISH", b"c", b"m"])
+        log.propagate(0, [b"SET", b"k", b"v"])
+        log.propagate(0, [b"PUBLISH", b"c", b"m"], TO_REPLICAS)
+    client.node.loop.settle()
     publish, change = [b"PUBLISH", b"c", b"m"], [b"SET", b"k", b"v"]
     assert told == [publish, [b"MULTI"], change, publish, [b"EXEC"]]
     assert filed == [change]
@@ -454,7 +457,7 @@ def test_a_dropped_slot_touches_its_keys(client, other, node):
     client.raw("WATCH", "{a}k")
     other.raw("WATCH", "{b}k")
     node.databases[0].lift_slot(key_slot(b"a"))
-    node.transactions.recheck()
+    node.watches.recheck()
     assert (aborted(client), aborted(other)) == (True, False)
 
 
@@ -469,18 +472,19 @@ def test_what_concerns_only_groups_of_a_stream_touches_no_watch(client, other):
 
 
 def test_a_watch_costs_nothing_when_nobody_watches(client, other, node):
-    """No hook is left behind: not by EXEC, not by a touch, not by the end of a connection."""
-    assert node.after.watchers == []
+    """No key stays watched: not after EXEC, not after a touch, not after the end of a connection."""
     client.raw("WATCH", "a", "b", "a")
     other.raw("WATCH", "b")
-    assert len(node.after.watchers) == 1
+    assert set(node.watches.watched) == {(0, b"a"), (0, b"b")}
     other.raw("SET", "b", "v")
-    assert node.after.watchers == []
-    assert not node.transactions._watched
+    assert not node.watches.watched
     assert aborted(client)
     client.raw("WATCH", "a")
-    node.clients.remove(client.session)
-    assert node.after.watchers == []
+    assert not aborted(client)
+    assert not node.watches.watched
+    client.raw("WATCH", "a")
+    client.session.close()
+    assert not node.watches.watched
 
 
 def test_client_list_and_info_tell_of_it(client, other, node):
@@ -501,47 +505,51 @@ def test_client_list_and_info_tell_of_it(client, other, node):
 
 
 @pytest.fixture
-def route(node):
-    """A cluster's routing gate that serves everything, but what `moved` names."""
-    moved: set[int] = set()
+def moved():
+    """The slots that are served elsewhere."""
+    return set()
 
-    def decide(session, command, argv, slot, keys, asking):
+
+@pytest.fixture
+def routed(client, moved, monkeypatch):
+    """A client of a node that routes every request with keys, as in a cluster."""
+
+    def route(_client, _command, _argv, slot, _keys, asking):
         return b"-MOVED %d 127.0.0.1:7001\r\n" % slot if slot in moved and not asking else None
 
-    at = next(i for i, gate in enumerate(node.dispatcher.gates) if "routing" in gate.__qualname__)
-    node.dispatcher.gates[at] = gates.routing(decide)
+    monkeypatch.setattr(wire_dispatch, "CheckDeps", lambda **deps: CheckDeps(**deps | {"route": route}))
+    node = Node(Config())
     node.served[:] = bytes(len(node.served))
-    return moved
+    return type(client)(node)
 
 
-def test_keys_of_one_transaction_are_in_one_slot(client, route):
-    queue(client, "SET {a}1 v", "SET {a}2 v")
-    assert client.raw("EXEC") == b"*2\r\n+OK\r\n+OK\r\n"
-    queue(client, "SET a v", "SET b v")
-    assert client.raw("EXEC") == b"-CROSSSLOT Keys in request don't hash to the same slot\r\n"
-    assert client.raw("EXISTS", "a") == b":0\r\n"
-    queue(client, "SET a v")
-    assert client.raw("MGET", "a", "b")[:10] == b"-CROSSSLOT"
-    assert client.raw("EXEC")[:10] == b"-EXECABORT"
+def test_keys_of_one_transaction_are_in_one_slot(routed):
+    queue(routed, "SET {a}1 v", "SET {a}2 v")
+    assert routed.raw("EXEC") == b"*2\r\n+OK\r\n+OK\r\n"
+    queue(routed, "SET a v", "SET b v")
+    assert routed.raw("EXEC") == b"-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+    assert routed.raw("EXISTS", "a") == b":0\r\n"
+    queue(routed, "SET a v")
+    assert routed.raw("MGET", "a", "b")[:10] == b"-CROSSSLOT"
+    assert routed.raw("EXEC")[:10] == b"-EXECABORT"
 
 
-def test_a_redirect_while_queueing_breaks_and_at_exec_ends_it(client, route):
+def test_a_redirect_while_queueing_breaks_and_at_exec_ends_it(routed, moved):
     slot = key_slot(b"a")
-    client.raw("MULTI")
-    route.add(slot)
-    assert client.raw("SET", "a", "v")[:6] == b"-MOVED"
-    assert client.raw("EXEC")[:10] == b"-EXECABORT"
-    route.clear()
-    queue(client, "SET a v")
-    route.add(slot)
-    assert client.raw("EXEC") == b"-MOVED %d 127.0.0.1:7001\r\n" % slot
-    assert client.raw("EXEC") == b"-ERR EXEC without MULTI\r\n"
-    assert run(client, "PING") == b"*1\r\n+PONG\r\n"
+    routed.raw("MULTI")
+    moved.add(slot)
+    assert routed.raw("SET", "a", "v")[:6] == b"-MOVED"
+    assert routed.raw("EXEC")[:10] == b"-EXECABORT"
+    moved.clear()
+    queue(routed, "SET a v")
+    moved.add(slot)
+    assert routed.raw("EXEC") == b"-MOVED %d 127.0.0.1:7001\r\n" % slot
+    assert routed.raw("EXEC") == b"-ERR EXEC without MULTI\r\n"
+    assert run(routed, "PING") == b"*1\r\n+PONG\r\n"
 
 
-def test_asking_holds_for_the_whole_transaction(client, route):
-    route.update(range(16384))
-    client.session.asking = True
-    client.session.update_guard()
-    assert run(client, "SET a v", "GET a") == b"*2\r\n+OK\r\n$1\r\nv\r\n"
-    assert client.raw("GET", "a")[:6] == b"-MOVED"
+def test_asking_holds_for_the_whole_transaction(routed, moved):
+    moved.update(range(16384))
+    routed.session.asking = True
+    assert run(routed, "SET a v", "GET a") == b"*2\r\n+OK\r\n$1\r\nv\r\n"
+    assert routed.raw("GET", "a")[:6] == b"-MOVED"

@@ -15,7 +15,7 @@ from node.keyspace.changes import EventClass
 def events(client):
     """(class, event, key) of everything that has changed."""
     seen = []
-    client.node.after.watchers.append(lambda log: seen.extend(change[:3] for change in log))
+    client.node.effects.watchers.append(lambda log: seen.extend(change[:3] for change in log))
     return seen
 
 
@@ -58,7 +58,7 @@ def test_changes_are_recorded_by_redis_names(client, events, request_, expected)
     events.clear()
     client.raw(*request_.split())
     assert events == expected
-    client.session.call.db.check()
+    client.session.db.check()
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import json
+import re
 from functools import cache
 from pathlib import Path
 
@@ -96,6 +97,9 @@ def constants_read() -> frozenset[str]:
             nodes = list(ast.walk(ast.parse(source)))
             found |= {node.id for node in nodes if isinstance(node, ast.Name)}
             found |= {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+    for path in PACKAGE.rglob("*.pyx"):
+        for names in re.findall(r"^from node\.config\.table import (.+)", path.read_text(), re.M):
+            found |= set(names.split(", "))
     return frozenset(found)
 
 

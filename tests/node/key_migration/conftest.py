@@ -12,6 +12,7 @@ import trio.testing
 from node.app.node import Node
 from node.key_migration import targets
 from node.resp.stream import BufferedStream, ConnectError
+from propagated import on_propagated
 
 
 class Conversation:
@@ -77,7 +78,7 @@ def target(monkeypatch: pytest.MonkeyPatch) -> HandTarget:
 def told(node: Node) -> list[list[bytes]]:
     """What replicas are told."""
     commands: list[list[bytes]] = []
-    node.after.sinks.append(lambda _db, words: commands.append(list(words)))
+    on_propagated(node, lambda _db, words: commands.append(list(words)))
     return commands
 
 

@@ -28,13 +28,15 @@ async def _settled(client: Any) -> bytes:
     return sent
 
 
-async def test_a_key_goes_with_its_time_to_live(moving_node: Node, client: Any, target: Any) -> None:
+async def test_a_key_goes_with_its_time_to_live(
+    moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any]
+) -> None:
     client.call("SET", "k", "value", "PX", 5000)
     assert client.raw(*MOVE, "k", 0, 1000) is None
     conversation = await target.accept_selected()
     request = await conversation.request()
     assert request == [b"RESTORE", b"k", b"5000", dump_payload(b"value", compress=False)]
-    assert client.call("EXISTS", "k") == 1, "it is here until it is there"
+    assert new_client().call("EXISTS", "k") == 1, "it is here until it is there"
     await conversation.say(b"+OK\r\n")
     assert await _settled(client) == b"+OK\r\n"
     assert client.call("EXISTS", "k") == 0
@@ -220,8 +222,8 @@ async def test_writes_wait_while_a_key_is_in_flight_and_reads_do_not(
     await conversation.say(b"+OK\r\n")
     await _settled(client)
     assert other.session.blocked is None
-    assert other.transport.resumed == third.transport.resumed == 1
-    assert other.call("SET", "k", "new") == b"OK"
+    assert other.transport.sent == third.transport.sent == b"+OK\r\n"
+    assert other.call("MGET", "x", "k") == [b"1", b"2"]
 
 
 async def test_a_read_of_several_keys_and_a_copy_of_one_are_served(
@@ -249,16 +251,16 @@ async def test_a_transaction_waits_as_a_whole(
     assert other.call("SET", "x", 1) == b"QUEUED"
     assert other.call("INCR", "k") == b"QUEUED"
     assert other.raw("EXEC") is None
-    assert client.call("EXISTS", "x") == 0
+    assert new_client().call("EXISTS", "x") == 0
     await conversation.say(b"+OK\r\n")
     await _settled(client)
-    assert other.call("EXEC") == [b"OK", 1]
+    assert other.transport.sent == b"*2\r\n+OK\r\n:1\r\n"
 
 
 async def test_a_key_that_changed_all_the_same_is_sent_again(
     moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any]
 ) -> None:
-    """A client that waited for another key gets what it moves to this one, and that passes no gate."""
+    """A client that waited for another key gets what it moves to this one, without being checked again."""
     client.call("RPUSH", "k", "a")
     other = new_client()
     assert other.raw("BLMOVE", "source", "k", "LEFT", "RIGHT", 0) is None

@@ -11,8 +11,10 @@ from hypothesis import strategies as st
 
 from gossip.slots import key_slot
 from node.engine.disposal import EXPIRED, free_later
-from node.keyspace.changes import Changes, EventClass
+from node.keyspace.changes import Changes
 from node.keyspace.database import PARTITION_KEYS, Database, Policy
+from node.resp.encode import command
+from propagated import on_propagated
 
 SLOT = key_slot(b"tag")
 TAGGED = [b"{tag}%d" % number for number in range(4 * PARTITION_KEYS)]
@@ -61,13 +63,24 @@ def test_put_clears_a_deadline(database):
     database.check()
 
 
-def test_a_key_expires_when_it_is_found_to_be_over(database, changes):
+def propagated(node) -> list[tuple[int, list[bytes]]]:
+    """Collects the commands that the node propagates from now on."""
+    commands: list[tuple[int, list[bytes]]] = []
+    on_propagated(node, lambda db, argv: commands.append((db, argv)))
+    return commands
+
+
+def test_a_key_expires_when_it_is_found_to_be_over(node, client):
     free_later(EXPIRED, later=True)  # the process has one setting, which other tests change
+    client.call("CONFIG", "SET", "notify-keyspace-events", "Ex")
+    client.call("SUBSCRIBE", "__keyevent@0__:expired")
+    database, commands = node.databases[0], propagated(node)
     put(database, b"a", deadline_ms=100)
     assert read(database, b"a", 99) == b"v"
     assert read(database, b"a", 100) is None
-    assert changes.log == [(EventClass.EXPIRED, b"expired", b"a", 0)]
-    assert changes.expired == [(0, [b"UNLINK", b"a"])]
+    node.apply_changes()
+    assert client.transport.sent == command([b"message", b"__keyevent@0__:expired", b"a"])
+    assert commands == [(0, [b"UNLINK", b"a"])]
     assert (database.count, database.expired_total, database.misses) == (0, 1, 1)
 
 
@@ -76,8 +89,15 @@ def test_a_replica_hides_and_keeps(database, changes, policy):
     policy.expires = False
     assert read(database, b"a", 100) is None
     assert database.peek(b"a", key_slot(b"a"), 100) is None
-    assert (database.count, changes.log) == (1, [])
-    assert not database.is_over(1, 100)
+    assert database.count == 1
+    assert not changes
+
+
+def test_a_replica_keeps_a_key_whose_new_deadline_has_passed(replica):
+    replica.node.replication.follow("primary", 1)
+    replica.call("SET", "a", "v")
+    assert replica.call("PEXPIREAT", "a", 1) == 1
+    assert replica.node.databases[0].deadline(b"a") == 1
 
 
 def test_a_command_of_the_primary_sees_everything(database, policy):
@@ -87,13 +107,15 @@ def test_a_command_of_the_primary_sees_everything(database, policy):
     assert database.peek(b"a", key_slot(b"a"), 100) == b"v"
 
 
-def test_expire_due_removes_a_bounded_number(database, changes):
+def test_expire_due_removes_a_bounded_number(node):
+    database, commands = node.databases[0], propagated(node)
     put(database, *TAGGED[:50], deadline_ms=100)
     put(database, b"later", deadline_ms=10_000)
     assert database.expire_due(1000, 20) == 20
     assert database.expire_due(1000, 100) == 30
     assert database.expire_due(1000, 100) == 0
-    assert (database.count, len(changes.expired)) == (1, 50)
+    node.apply_changes()
+    assert (database.count, len(commands)) == (1, 50)
     database.check()
 
 
@@ -208,4 +230,24 @@ def test_a_split_slot_holds_what_a_dict_would(steps):
                 assert database.remove(name, SLOT) == expected.pop(name, None)
     assert database.count == len(expected)
     assert {name: database.peek(name, SLOT, 0) for name in database.keys()} == expected  # noqa: SIM118
+    database.check()
+
+
+def test_a_slot_gives_back_what_keys_that_are_gone_have_held():
+    """Tables shrink by themselves; an empty one goes."""
+    database = Database(0, Changes(), Policy())
+    keys = [b"{t}%d" % number for number in range(1000)]
+    slot = key_slot(keys[0])
+    for key in keys:
+        database.put(key, slot, 1)
+    full = database.slots[slot].table_bytes()
+    for key in keys[:-3]:
+        database.remove(key, slot)
+        database.trim(slot)
+    assert set(database.keys()) == set(keys[-3:])
+    assert database.slots[slot].table_bytes() < full / 10
+    for key in keys[-3:]:
+        database.remove(key, slot)
+        database.trim(slot)
+    assert database.slots[slot] is None
     database.check()

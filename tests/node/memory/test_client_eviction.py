@@ -20,7 +20,8 @@ def hungry(new_client):
         made = []
         for size in sizes:
             client = new_client()
-            client.transport.send(b"x" * size)
+            client.transport.full = True
+            client.session.send(b"x" * size)
             made.append(client)
         return made
 
@@ -39,15 +40,15 @@ def test_the_greediest_are_closed_until_it_is_enough(client, hungry, tick):
 
 def test_no_evict_and_replicas_are_spared(client, hungry, tick):
     spared, replica, other = hungry(9000, 9000, 500)
-    spared.call("CLIENT", "NO-EVICT", "ON")
+    spared.raw("CLIENT", "NO-EVICT", "ON")
     replica.session.is_replica = True
     client.call("CONFIG", "SET", "maxmemory-clients", 4000)
     tick()
     assert [each.transport.closed for each in (spared, replica, other)] == [False, False, True]
 
 
-def test_a_transaction_counts(client, hungry, tick):
-    (queuing,) = hungry(0)
+def test_a_transaction_counts(client, new_client, tick):
+    queuing = new_client()
     queuing.call("MULTI")
     queuing.call("SET", "k", "v" * 5000)
     client.call("CONFIG", "SET", "maxmemory-clients", 4000)

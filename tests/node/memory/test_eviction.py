@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import functools
 import itertools
-import sys
 
 import pytest
 
-from node.base.guards import Guard
-from node.keyspace.sizes import value_bytes
+from node.base.state import StateFlag
 from node.memory import eviction as module
 from node.observe.memory import Usage
+from propagated import on_propagated
 
 KB = 1024
 OOM = "OOM command not allowed when used memory > 'maxmemory'."
-VALUE = "x" * 1000
+VALUE = "x" * 1050
 
 
 @pytest.fixture
@@ -25,11 +24,11 @@ def used(node, monkeypatch, nothing_waits):
     @functools.lru_cache(maxsize=1)
     def measured(_changes: int, _keys: int) -> int:
         return sum(
-            sys.getsizeof(key) + value_bytes(value)
+            partition.record_bytes(key) + partition.value_bytes(key, 5)
             for database in node.databases
             if database.count
             for partition in database.partitions()
-            for key, value in partition.items()
+            for key in partition
         )
 
     def bytes_now() -> int:
@@ -57,7 +56,7 @@ def limit(client, used):
         settings |= {name.replace("_", "-"): value for name, value in others.items()}
         assert client.call("CONFIG", "SET", *[word for pair in settings.items() for word in pair]) == b"OK"
         for _ in range(200):
-            for wake in client.node.reactor.before_turn:
+            for wake in client.node.loop.before_turn:
                 wake()
 
     return apply
@@ -88,7 +87,7 @@ def test_keys_without_deadline_stay_and_writers_are_refused(client, limit, polic
     limit(10 * KB, policy)
     assert client.call("DBSIZE") == 30
     assert client.error("SET", "k", "v") == OOM
-    assert client.node.guards.held == {Guard.MEMORY}
+    assert client.node.server_state.flags == StateFlag.OUT_OF_MEMORY
 
 
 def test_pages_that_stay_do_not_make_keys_go(client, limit, used, monkeypatch):
@@ -100,7 +99,6 @@ def test_pages_that_stay_do_not_make_keys_go(client, limit, used, monkeypatch):
     monkeypatch.setattr(module, "QUIET_LOOK_S", 60.0)
     for number in range(10):
         client.call("SET", f"k{number}", VALUE)
-        client.node.stats.input_bytes += len(VALUE)
         client.node.eviction.turn()
     assert client.call("DBSIZE") == 50
 
@@ -142,7 +140,7 @@ def test_without_eviction_writers_are_refused_and_all_else_is_served(client, lim
 
 @pytest.mark.usefixtures("used")
 def test_the_next_request_after_a_lower_limit_is_refused(client):
-    """Without a turn of the reactor between the two: they may come in the same bytes."""
+    """Without a turn of the event loop between the two: they may come in the same bytes."""
     fill(client, 50)
     client.call("CONFIG", "SET", "maxmemory", 10 * KB)
     assert client.error("SET", "k", "v") == OOM
@@ -154,7 +152,7 @@ def test_a_write_passes_as_soon_as_there_is_room(client, limit):
     assert client.error("SET", "k", "v") == OOM
     client.call("DEL", *(f"k{number}" for number in range(20)))
     assert client.call("SET", "k", "v") == b"OK"
-    assert not client.node.guards.held
+    assert not client.node.server_state.flags
 
 
 def test_a_higher_limit_or_none_lets_writers_go_on(client, limit):
@@ -163,7 +161,7 @@ def test_a_higher_limit_or_none_lets_writers_go_on(client, limit):
     assert client.error("SET", "k", "v") == OOM
     limit(0)
     assert client.call("SET", "k", "v") == b"OK"
-    assert client.node.eviction.turn not in client.node.reactor.before_turn
+    assert client.node.eviction.turn not in client.node.loop.before_turn
 
 
 def test_a_transaction_is_refused_while_queueing_and_at_exec(client, limit, new_client):
@@ -207,7 +205,7 @@ def test_a_watched_key_that_is_evicted_aborts(client, limit, new_client):
 def test_replicas_and_the_aof_are_told(client, limit, lazy, verb):
     fill(client, 50)
     told: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _index, argv: told.append(argv))
+    on_propagated(client.node, lambda _index, argv: told.append(argv))
     limit(20 * KB, "allkeys-random", lazyfree_lazy_eviction=lazy)
     left = {b"k%d" % number for number in range(50)} - set(client.call("KEYS", "*"))
     assert sorted(told) == sorted([verb, key] for key in left)
@@ -225,15 +223,14 @@ def test_evictions_are_notified(client, limit, new_client):
     assert messages.count(b"__keyevent@0__:evicted") == client.node.stats.evicted_keys > 0
 
 
-def test_a_replica_leaves_it_to_its_primary(client, limit, monkeypatch):
+def test_a_replica_leaves_it_to_its_primary(client, limit):
     fill(client, 50)
-    monkeypatch.setattr(client.node, "is_replica", lambda: True)
+    client.node.replication.follow("primary", 1)
     limit(10 * KB, "allkeys-random")
     assert client.call("DBSIZE") == 50
-    assert not client.node.guards.held
+    assert StateFlag.OUT_OF_MEMORY not in client.node.server_state
     told: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _index, argv: told.append(argv))
-    client.node.eviction.is_replica = lambda: True
+    on_propagated(client.node, lambda _index, argv: told.append(argv))
     limit(10 * KB, "allkeys-random", replica_ignore_maxmemory="no")
     assert client.call("DBSIZE") < 50
     assert told == []
@@ -274,7 +271,7 @@ def test_a_lowered_limit_is_obeyed_in_slices(client, used, monkeypatch):
     client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 100 * KB)
     client.node.eviction._goes_on = False
     client.node.eviction.turn()
-    assert 2900 < client.call("DBSIZE") < 3000
+    assert 3000 - 3 * module._BATCH_KEYS < client.call("DBSIZE") < 3000
     assert later[-1] == module.GO_ON_MS
     client.call("CONFIG", "SET", "maxmemory-eviction-tenacity", 100)
     client.node.eviction.turn()
@@ -289,7 +286,6 @@ def test_what_writers_add_is_made_up_for_at_once(client, limit, used, monkeypatc
     for _ in range(10):
         for number in range(300):
             client.call("SET", f"{_}:{number}", VALUE)
-            client.node.stats.input_bytes += 1050
         client.node.eviction.turn()
         assert used() < 320 * KB
 

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
+from node.client.blocks import Block
 from node.memory import keysizes
-from node.client.session import Block
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ from node.config.config import Config
 from node.config.file import ConfigFileError, Line
 from node.config.table import ENABLE_MODULE_COMMAND, MAXMEMORY_POLICY, SAVE
 from node.registry.spec import DECLARED
+from propagated import on_propagated
 
 BUILT_IN = [[b"name", b"vectorset", b"ver", 1, b"path", b"", b"args", []]]
 HEAD = "from node.modules.api import *\nfrom node.modules.api import Commands, number\n"
@@ -50,7 +51,7 @@ def node() -> Node:
     config.store(SAVE, ())
     config.store(ENABLE_MODULE_COMMAND, "local")
     node = Node(config)
-    node.clock.update = lambda: node.clock.now_ms  # type: ignore[method-assign]
+    node.clock.is_stopped = True
     return node
 
 
@@ -263,7 +264,7 @@ WRITER = HEAD + spec(
 
 def told_by(client: Any) -> list[list[bytes]]:
     commands: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _db, words: commands.append(list(words)))
+    on_propagated(client.node, lambda _db, words: commands.append(list(words)))
     return commands
 
 

@@ -21,12 +21,13 @@ def under(client):
 
 
 def test_nothing_is_noted_until_somebody_asks(client):
-    plain = client.node.table.lookup(b"GET").run
+    database = client.node.databases[0]
     client.call("SET", "k", "v")
-    assert client.node.table.lookup(b"GET").run is plain
+    client.call("GET", "k")
     client.call("OBJECT", "IDLETIME", "k")
-    assert client.node.table.lookup(b"GET").run is not plain
-    assert not client.node.databases[0].note_of(b"k", key_slot(b"k"))
+    assert not database.note_of(b"k", key_slot(b"k"))
+    client.call("GET", "k")
+    assert database.note_of(b"k", key_slot(b"k"))
 
 
 def test_an_idle_time_is_never_too_long(client, advance):
@@ -84,7 +85,7 @@ def test_a_key_that_arrives_in_another_database_is_in_use(client, advance, under
     client.call("SET", "k", "v")
     advance(60_000)
     client.call(*command)
-    client.session.call.db = client.node.databases[1]
+    client.session.db = client.node.databases[1]
     assert client.call("OBJECT", "IDLETIME", "k") == 0
 
 

@@ -18,7 +18,9 @@ def survey(node, monkeypatch: pytest.MonkeyPatch):
 
 def with_output(new_client, count: int) -> None:
     for _ in range(count):
-        new_client().transport.send(b"x" * 10)
+        client = new_client()
+        client.transport.full = True
+        client.session.send(b"x" * 10)
 
 
 def test_a_few_are_surveyed_on_request(survey, new_client):

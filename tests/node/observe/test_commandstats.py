@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import itertools
+import time
 
 import pytest
 
+from node.config.table import ENABLE_DEBUG_COMMAND
 from node.registry.call_counts import CallCounts
-from node.dispatch import dispatcher
 
 TICK_NS = 128_000
+SLEEP, SLEEP_NS = "DEBUG SLEEP 0.02", 20_000_000
 
 
-@pytest.fixture
-def ticks(monkeypatch):
-    """Each reading of the clock is 128 microseconds after the one before."""
-    readings = itertools.count(0, TICK_NS)
-    monkeypatch.setattr(dispatcher, "perf_counter_ns", lambda: next(readings))
-
-
-def serve(client, *requests: str) -> None:
-    client.node.dispatcher.serve(client.session, [request.encode().split() for request in requests], [])
+def serve(client, *requests: str) -> int:
+    """Sends a pipeline; returns the nanoseconds that it took."""
+    client.node.config.store(ENABLE_DEBUG_COMMAND, "yes")
+    start_ns = time.monotonic_ns()
+    client.feed("".join(f"{request}\r\n" for request in requests).encode())
+    return time.monotonic_ns() - start_ns
 
 
 def times(node, name: bytes) -> tuple[int, int]:
@@ -29,18 +27,21 @@ def times(node, name: bytes) -> tuple[int, int]:
     return counts.calls, counts.total_ns
 
 
-def test_each_request_is_timed_alone(client, node, ticks):
-    """Those that the data plane runs are timed in runs: tests/node/compiled/test_running.py."""
-    serve(client, "GET a", "GET b", "SET a 1", "CLIENT ID", "GET c")
-    assert times(node, b"get") == (3, 3 * TICK_NS)
-    assert times(node, b"set") == (1, TICK_NS)
-    assert times(node, b"client|id") == (1, TICK_NS)
+def test_each_command_is_charged_only_its_own_time(client, node):
+    elapsed_ns = serve(client, "GET a", "GET b", SLEEP, "SET a 1", "CLIENT ID", "GET c")
+    calls, spent_ns = zip(*(times(node, name) for name in (b"get", b"set", b"client|id")), strict=True)
+    assert calls == (3, 1, 1)
+    assert min(spent_ns) > 0
+    assert node.stats.commands_ns - sum(spent_ns) >= SLEEP_NS
+    assert node.stats.commands_ns <= elapsed_ns
 
 
-def test_commands_of_a_transaction_are_timed_each_and_with_exec(client, node, ticks):
-    serve(client, "MULTI", "GET a", "GET b", "EXEC")
-    assert times(node, b"get") == (2, 2 * TICK_NS)
-    assert times(node, b"exec") == (1, 5 * TICK_NS)
+def test_commands_of_a_transaction_are_timed_each_and_with_exec(client, node):
+    elapsed_ns = serve(client, "MULTI", "GET a", "GET b", SLEEP, "EXEC")
+    (gets, get_ns), (execs, exec_ns) = times(node, b"get"), times(node, b"exec")
+    assert (gets, execs) == (2, 1)
+    assert get_ns > 0
+    assert get_ns + SLEEP_NS <= exec_ns <= elapsed_ns
 
 
 def told(client, section: str) -> dict[str, str]:
@@ -48,9 +49,9 @@ def told(client, section: str) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def test_info_tells_calls_and_their_time(client, ticks):
-    serve(client, *["GET a"] * 4)
-    serve(client, "GET a")
+def test_info_tells_calls_and_their_time(client, node):
+    for _ in range(5):
+        node.table.find(b"get").counts.add(TICK_NS)
     assert told(client, "commandstats")["cmdstat_get"] == (
         "calls=5,usec=640,usec_per_call=128.00,rejected_calls=0,failed_calls=0"
     )

@@ -10,9 +10,9 @@ import timeit
 
 import pytest
 
-from node.observe.python_heap import count_python_heap
 from node.observe import memory
 from node.observe.memory import MemoryWatch, Usage
+from node.observe.python_heap import count_python_heap
 
 MB = 1 << 20
 

@@ -12,9 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from node.app.node import Node
 from node.config.file import Arguments, load
+from node.net.listen import tcp_listeners
 from node.observe import metrics_http
 from node.observe.metrics_http import serve_metrics
-from node.net.listen import tcp_listeners
 
 GRAFANA = Path(__file__).parents[3] / "deploy" / "grafana"
 DASHBOARD = GRAFANA / "shoal.json"

@@ -26,7 +26,7 @@ REQUESTS = {
 def test_secrets_are_hidden(node: Any, request_: str) -> None:
     argv = request_.encode().split()
     before = list(argv)
-    command, _ = node.dispatcher.resolve(argv)
+    command = node.table.resolve(argv)
     shown = b" ".join(redacted(command, argv)).decode()
     assert shown == REQUESTS[request_].replace("*", "(redacted)")
     assert argv == before

@@ -7,35 +7,35 @@ from typing import Any
 import pytest
 import trio
 
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.persistence import loading as module
 from node.persistence.loading import Loading, Pace
 from told import told_by
 
 
-def test_guard_holds_from_the_first_expectation_to_the_end() -> None:
-    guards = Guards()
-    loading = Loading(guards)
+def test_the_loading_flag_is_set_from_the_first_expectation_to_the_end() -> None:
+    server_state = ServerState()
+    loading = Loading(server_state)
     assert not loading.active
     loading.expect()
-    assert Guard.LOADING in guards
+    assert StateFlag.LOADING in server_state
     loading.begin(1000)
     assert loading.active
     loading.end()
     assert loading.active, "the node has not started"
     loading.ready()
-    assert Guard.LOADING not in guards
+    assert StateFlag.LOADING not in server_state
     loading.begin(1000)
     assert loading.active
     loading.end()
-    assert Guard.LOADING not in guards
+    assert StateFlag.LOADING not in server_state
 
 
 def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 1_000.0
     monkeypatch.setattr(module.time, "time", lambda: now_s)
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
-    loading = Loading(Guards())
+    loading = Loading(ServerState())
     assert told_by(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
     loading.begin(4000)
     now_s = 1_010.0
@@ -55,7 +55,7 @@ def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_progress_is_told_to_those_who_must_not_sleep() -> None:
-    loading = Loading(Guards())
+    loading = Loading(ServerState())
     told: list[Any] = []
     loading.on_progress.append(lambda: told.append(1))
     loading.begin(10)
@@ -89,10 +89,10 @@ async def test_others_have_their_turn_when_a_slice_is_over(monkeypatch: pytest.M
 
 
 def test_data_loaded_beside_those_that_are_served_keep_nobody_waiting() -> None:
-    guards = Guards()
-    loading = Loading(guards)
+    server_state = ServerState()
+    loading = Loading(server_state)
     loading.begin(500, beside=True)
-    assert Guard.LOADING not in guards
+    assert StateFlag.LOADING not in server_state
     told = told_by(loading.info(), loading.status)
     assert (told["loading"], told["async_loading"], told["loading_total_bytes"]) == (0, 1, 500)
     loading.end()

@@ -11,11 +11,11 @@ import pytest
 
 from gossip.slots import key_slot
 from node.base.clock import Clock
-from node.base.guards import Guards
-from node.engine.keyspace.use_clock import UseClock
+from node.base.state import ServerState
 from node.config.config import Config
 from node.config.table import MAXMEMORY_POLICY
 from node.engine.hashes.object import Hash
+from node.engine.keyspace.use_clock import UseClock
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.observe.access import Accesses
@@ -25,7 +25,6 @@ from node.persistence.loading import Loading
 from node.persistence.rdb import LoadError, RdbFile, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.rdb.errors import RdbError
-from node.registry.registry import Table
 from rdb_files import FileWriter
 from told import told_by
 
@@ -174,8 +173,6 @@ def test_uses_of_keys_are_told(filled: list[Database], policy: str) -> None:
     config, clock, databases = Config(), Clock(), make_databases()
     config.store(MAXMEMORY_POLICY, policy)
     here, there = (Accesses(config, clock, UseClock(random.Random(1))) for _ in range(2))
-    here.bind(Table({}, by_slot=False), [], [])
-    there.bind(Table({}, by_slot=False), [], [])
     keys = list(contents(filled))
     for number, (index, key) in enumerate(keys):
         here.restore(filled[index], key, number * 100, number % 256)
@@ -183,7 +180,8 @@ def test_uses_of_keys_are_told(filled: list[Database], policy: str) -> None:
     load(RdbLoader(databases, now_ms=None, accesses=there), image)
     assert contents(databases) == contents(filled)
     for index, key in keys:
-        assert there.rank(databases[index], key) == here.rank(filled[index], key)
+        loaded, saved = (each[index].note_of(key, key_slot(key)) for each in (databases, filled))
+        assert there.uses.rank(loaded, clock.now_ms) == here.uses.rank(saved, clock.now_ms)
 
 
 # Files
@@ -200,7 +198,7 @@ def file_of(tmp_path: Path) -> Callable[[bytes], RdbFile]:
 
 
 async def test_loading_tells_how_far_it_is(image: bytes, file_of: Callable[[bytes], RdbFile]) -> None:
-    loading = Loading(Guards())
+    loading = Loading(ServerState())
     seen: list[dict[str, object]] = []
     loading.on_progress.append(lambda: seen.append(told_by(loading.info(), loading.status)))
     databases = make_databases()

@@ -17,7 +17,7 @@ import trio
 
 from gossip.slots import key_slot
 from node.base.clock import Clock
-from node.base.guards import Guard, Guards
+from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
 from node.config.special import SavePoint
@@ -41,7 +41,7 @@ class Bench:
         self.directory = directory
         self.config = Config()
         self.config.store(directives.DIR, str(directory))
-        self.guards = Guards()
+        self.server_state = ServerState()
         self.changes = Changes()
         self.database = Database(0, self.changes, Policy())
         log = Log()
@@ -51,7 +51,7 @@ class Bench:
             self.config,
             log,
             Clock(),
-            self.guards,
+            self.server_state,
             self.changes,
             self.forks,
             self.snapshots,
@@ -231,7 +231,7 @@ async def test_a_killed_child_is_a_failure_and_leaves_the_old_file(running: Benc
     os.kill(child.pid, signal.SIGKILL)
     await running.child_ends()
     assert running.told()["rdb_last_bgsave_status"] == "err"
-    assert Guard.DISK in running.guards
+    assert StateFlag.SAVE_FAILED in running.server_state
     assert running.saved() == {b"k": b"v"}
     assert running.files() == ["dump.rdb"]
 
@@ -244,15 +244,15 @@ async def test_a_full_disk_stops_writes_until_a_save_succeeds(
     with full_disk():
         running.saving.save_in_background()
         await running.child_ends()
-    assert Guard.DISK in running.guards
+    assert StateFlag.SAVE_FAILED in running.server_state
     assert running.files() == []
     running.set(b"stop-writes-on-bgsave-error", b"no")
-    assert Guard.DISK not in running.guards
+    assert StateFlag.SAVE_FAILED not in running.server_state
     running.set(b"stop-writes-on-bgsave-error", b"yes")
     running.set(b"save", b"")
-    assert Guard.DISK not in running.guards  # who asked for no saves has no use for them
+    assert StateFlag.SAVE_FAILED not in running.server_state  # who asked for no saves has no use for them
     running.set(b"save", b"100 1")
-    assert Guard.DISK in running.guards
+    assert StateFlag.SAVE_FAILED in running.server_state
     running.saving.scheduled = True
     running.saving.tick()
     assert not running.forks.kind, "not again so soon"
@@ -260,7 +260,7 @@ async def test_a_full_disk_stops_writes_until_a_save_succeeds(
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
     running.saving.tick()
     await running.child_ends()
-    assert Guard.DISK not in running.guards
+    assert StateFlag.SAVE_FAILED not in running.server_state
     assert running.told()["rdb_last_bgsave_status"] == "ok"
     assert running.saved() == {b"k": NOISE}
 
@@ -340,7 +340,7 @@ def test_the_next_save_point_is_known(bench: Bench, monkeypatch: pytest.MonkeyPa
 
 
 async def test_nothing_is_saved_by_itself_while_data_are_loaded(running: Bench) -> None:
-    running.guards.set(Guard.LOADING, True)
+    running.server_state.set(StateFlag.LOADING, True)
     running.saving.scheduled = True
     running.saving.tick()
     assert not running.forks.kind
@@ -410,7 +410,7 @@ def replica(bench: Bench) -> Bench:
 
     bench.saving.is_replica, bench.saving.die = lambda: True, die
     bench.saving._fail("Background saving error")
-    assert Guard.DISK in bench.guards
+    assert StateFlag.SAVE_FAILED in bench.server_state
     return bench
 
 

@@ -1,4 +1,4 @@
-"""Whole RDB files: written, read in pieces, damaged."""
+"""EngineHandler RDB files: written, read in pieces, damaged."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.engine.keyspace.partition import Table
 from node.engine.hashes.object import Hash
+from node.engine.keyspace.partition import Table
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError, RdbTruncatedError, RdbUnsupportedError
 from node.rdb.file import (

@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 import pytest
 
 from made_streams import Maker
-from node.engine.keyspace.partition import Table
 from node.engine.hashes.object import Hash
+from node.engine.keyspace.partition import Table
 from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.streams.object import Stream

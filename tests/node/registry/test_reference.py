@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 
 from node.commands import load_all
-from node.registry.registry import Command, describe_begin, describe_find
+from node.registry.command import Command
+from node.registry.keyspec import legacy_range
+from node.registry.registry import all_flags, describe_begin, describe_find
 from node.registry.spec import DECLARED, flag_names
 from recorded import recorded_commands
 
@@ -72,8 +74,8 @@ def _ours(command: Command) -> dict[str, Any]:
     spec = command.spec
     return {
         "arity": spec.arity,
-        "flags": sorted(name.decode() for name in flag_names(command.all_flags())),
-        "keys": list(command.legacy_range()),
+        "flags": sorted(name.decode() for name in flag_names(all_flags(command))),
+        "keys": list(legacy_range(command.spec.keys)),
         "key_specs": _key_specs(command),
         "acl": sorted(spec.acl_categories()),
         "tips": list(spec.tips),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.commands import load_all
-from node.registry.registry import Command
+from node.registry.command import Command
 from node.registry.spec import DECLARED
 from node.registry.syntax import Argument, parse
 from node.registry.syntaxes import arguments_of

@@ -11,6 +11,7 @@ import trio.testing
 
 from gossip.slots import key_slot
 from node.app.node import Node
+from node.client.client import Client
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.observe.log import Log
@@ -18,97 +19,36 @@ from node.persistence.child import Forks
 from node.persistence.snapshot import Snapshots
 from node.rdb.file import Key, RdbReader
 from node.replication import follower
+from node.resp.encode import command
 from node.resp.stream import BufferedStream, ConnectError
-from node.client.session import Session
 
 REPLID = b"c" * 40
 
 
-class ReplicaTransport:
-    """Keeps what is sent; closing ends the session, as a connection does."""
-
-    def __init__(self, node: Node) -> None:
-        self.node = node
-        self.session: Session | None = None
-        self.sent = b""
-        self.closed = False
-
-    def send(self, data: bytes) -> None:
-        self.sent += data
-
-    def push(self, data: bytes) -> None:
-        self.sent += data
-
-    def send_with_next(self, data: bytes) -> None:
-        self.send(data)
-
-    def send_now(self) -> None:
-        pass
-
-    def hold_next(self) -> None:
-        pass
-
-    def close(self, after_output: bool) -> None:
-        self.closed = True
-        assert self.session is not None
-        self.node.clients.remove(self.session)
-
-    def resume(self) -> None:
-        pass
-
-    def trust(self) -> None:
-        pass
-
-    def when_sent(self, callback: Callable[[], None]) -> None:
-        callback()
-
-    def may_queue(self, size_bytes: int) -> bool:
-        return True
-
-    def output_bytes(self) -> int:
-        return 0
-
-    def output_parts(self) -> int:
-        return 0
-
-    def pending_bytes(self) -> int:
-        return 0
-
-    def descriptor(self) -> int:
-        return -1
-
-    def waits_for(self) -> str:
-        return "r"
-
-
 class HandReplica:
-    """A replica of a node, as the node sees it. What arrives is in `received`, until `take` takes it."""
+    """A replica, played by a local client. `take` returns what has arrived besides direct replies."""
 
-    def __init__(self, node: Node, port: int = 7001) -> None:
-        self.node = node
-        self.transport = ReplicaTransport(node)
-        address = b"10.0.0.7:4242"
-        self.session = Session(
-            next(node.clients.next_ids), node.new_call(), self.transport, address, b"10.0.0.1:7000"
-        )
-        self.transport.session = self.session
-        node.clients.add(self.session)
+    def __init__(self, client: Any, port: int = 7001) -> None:
+        self.node: Node = client.node
+        self.session: Client = client.session
+        self.session.address, self.session.local_address = b"10.0.0.7:4242", b"10.0.0.1:7000"
+        self.transport = client.transport
+        self.feed = client.feed
         self.port = port
 
     def say(self, *args: bytes | str | int) -> bytes:
-        """A request's direct reply."""
-        argv = [a if isinstance(a, bytes) else str(a).encode() for a in args]
-        out: list[bytes] = []
-        self.node.dispatcher.serve(self.session, [argv], out)
-        self.node.replication.primary.flush()
-        return b"".join(out)
+        """A request's direct reply. What a replica gets after its handshake is left for `take`."""
+        answer: bytes = self.feed(command([a if isinstance(a, bytes) else str(a).encode() for a in args]))
+        if not self.session.is_replica:
+            return answer
+        self.transport.sent += answer
+        return b""
 
     def greet(self) -> None:
         assert self.say("REPLCONF", "listening-port", self.port) == b"+OK\r\n"
         assert self.say("REPLCONF", "capa", "eof", "capa", "psync2") == b"+OK\r\n"
 
     def take(self) -> bytes:
-        self.node.replication.primary.flush()
         taken, self.transport.sent = self.transport.sent, b""
         return taken
 
@@ -129,9 +69,9 @@ class HandReplica:
 
 
 @pytest.fixture
-def new_replica(node: Node) -> Callable[[], HandReplica]:
+def new_replica(new_client: Callable[[], Any]) -> Callable[[], HandReplica]:
     ports = iter(range(7001, 7100))
-    return lambda: HandReplica(node, next(ports))
+    return lambda: HandReplica(new_client(), next(ports))
 
 
 @pytest.fixture

@@ -2,36 +2,36 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from node.app.node import Node
 from node.config import table as directives
-from node.client.held import HeldReplies
 
 
 class Writer:
-    """Writes to the node, and has its replies held as a connection does."""
+    """Sends each write from a new client."""
 
-    def __init__(self, node: Node) -> None:
-        self._node = node
+    def __init__(self, new_client: Callable[[], Any]) -> None:
+        self._new_client = new_client
 
-    def write(self) -> HeldReplies:
-        self._node.replication.stream.feed(0, [b"SET", b"k", b"v"])
-        replies = HeldReplies([b"+OK\r\n"], [0], lambda: None)
-        self._node.replication.primary.confirmation.hold(replies)
-        return replies
+    def write(self) -> Any:
+        """Returns the client's socket, which keeps the reply whenever it comes."""
+        client = self._new_client()
+        client.transport.sent = client.raw("SET", "k", "v") or b""
+        return client.transport
 
 
 @pytest.fixture
-def writer(node: Node, client: Any, replica: Any) -> Writer:
+def writer(node: Node, client: Any, new_client: Callable[[], Any], replica: Any) -> Writer:
     """One replica follows and confirms."""
     client.call("CONFIG", "SET", "min-replicas-to-acknowledge", 1)
     replica.full_sync()
     acknowledge(node, replica)
     assert not node.replication.primary.confirmation.is_short
-    return Writer(node)
+    return Writer(new_client)
 
 
 def acknowledge(node: Node, replica: Any) -> None:
@@ -40,9 +40,9 @@ def acknowledge(node: Node, replica: Any) -> None:
 
 def test_a_reply_leaves_with_the_acknowledgement(node: Node, writer: Writer, replica: Any) -> None:
     replies = writer.write()
-    assert not replies.settled
+    assert replies.sent == b""
     acknowledge(node, replica)
-    assert (replies.settled, replies.pieces) == (True, [b"+OK\r\n"])
+    assert replies.sent == b"+OK\r\n"
 
 
 @pytest.mark.parametrize("policy", ["refuse", "degrade"])
@@ -58,9 +58,8 @@ def test_who_may_have_been_replaced_confirms_nothing(
     late = writer.write()
     node.timers.run_due(node.clock.now_ms)
     for replies in (held, late):
-        assert replies.settled
-        assert replies.pieces[0].startswith(b"-UNCONFIRMED The write was made")
+        assert replies.sent.startswith(b"-UNCONFIRMED The write was made")
     confirmation.lead(True)
     replies = writer.write()
     acknowledge(node, replica)
-    assert replies.pieces == [b"+OK\r\n"]
+    assert replies.sent == b"+OK\r\n"

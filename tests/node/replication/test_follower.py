@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from node.app.node import Node
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.replication import apply, load
 from node.replication.follower import LinkState
@@ -345,7 +345,7 @@ async def test_stale_data_are_hidden_only_while_the_link_is_down(
     await linked.close()
     again = await primary.accept()
     await again.greet()
-    assert Guard.STALE in node.guards
+    assert StateFlag.STALE in node.server_state
     assert not node.replication.link_up
     await again.say(b"+CONTINUE\r\n")
     await again.acknowledged()

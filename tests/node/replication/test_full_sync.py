@@ -9,7 +9,7 @@ import trio
 import trio.testing
 
 from node.app.node import Node
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.observe.log import Log
 from node.persistence.child import Forks
@@ -127,7 +127,7 @@ async def test_old_data_go_when_the_file_is_whole(
     assert await conversation.acknowledged() == 5
     assert seen == [("LOADING Shoal is loading the dataset in memory", True)]
     assert stored(node) == {b"new": b"data"}
-    assert Guard.LOADING not in node.guards
+    assert StateFlag.LOADING not in node.server_state
 
 
 @pytest.mark.parametrize("check", ["strict", "relaxed"])

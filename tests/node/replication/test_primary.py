@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from node.app.node import Node
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.config.limits import replica_output_limit
 from node.config.special import BufferLimit, OutputBufferLimits
@@ -41,14 +40,14 @@ def test_nothing_is_counted_before_there_is_a_backlog(node: Node, client: Any) -
     client.call("SET", "k", "v")
     node.replication.primary.flush()
     assert node.replication.offset() == 0
-    assert node.after.sinks == []
+    assert node.propagation.sinks == []
 
 
 def test_offset_advances_while_the_backlog_lives_without_replicas(
     node: Node, client: Any, replica: Any
 ) -> None:
     replica.full_sync()
-    replica.transport.close(after_output=False)
+    replica.session.close()
     before = node.replication.offset()
     client.call("SET", "k", "v")
     assert node.replication.offset() > before
@@ -86,7 +85,7 @@ def test_continues_from_the_backlog(node: Node, client: Any, new_replica: Callab
     replid, offset, _, _ = first.full_sync()
     client.call("SET", "k", "v")
     sent = first.take()
-    first.transport.close(after_output=False)
+    first.session.close()
     client.call("SET", "k", "w")
     again = new_replica()
     again.greet()
@@ -148,12 +147,12 @@ def test_backlog_freed_after_its_time_without_replicas(node: Node, replica: Any,
     advance(3_601_000)
     node.replication.primary.every_second()
     assert node.replication.stream.backlog is not None  # there is a replica, if a silent one
-    replica.transport.close(after_output=False)
+    replica.session.close()
     advance(3_601_000)
     node.replication.primary.every_second()
     assert node.replication.stream.backlog is None
     assert node.replication.stream.replid != replid
-    assert node.after.sinks == []
+    assert node.propagation.sinks == []
 
 
 # --- Snapshots that need a process of their own
@@ -369,18 +368,11 @@ def test_a_silent_replica_is_dropped(node: Node, replica: Any, advance: Any) -> 
 def test_a_replica_that_loads_for_long_is_not_silent(node: Node, replica: Any, advance: Any) -> None:
     """It has been sent everything and acknowledges nothing yet, but bare line ends come from it."""
     replica.full_sync()
-    ours, theirs = socket.socketpair()
-    ours.setblocking(False)
-    connection = node.server.connect(ours, "127.0.0.1:1", "127.0.0.1:2")
-    with theirs:
-        for _ in range(3):
-            advance(40_000)
-            theirs.send(b"\n")
-            connection.readable()
-            replica.session.last_seen_ms = connection.session.last_seen_ms
-            node.replication.primary.every_second()
-        assert not replica.transport.closed
-        connection.fail("the test is over")
+    for _ in range(3):
+        advance(40_000)
+        replica.feed(b"\n")
+        node.replication.primary.every_second()
+    assert not replica.transport.closed
 
 
 def test_a_limit_below_the_backlogs_size_counts_as_that(node: Node) -> None:
@@ -401,9 +393,9 @@ def test_min_replicas_to_write(node: Node, client: Any, replica: Any, advance: A
     node.replication.primary.every_second()
     assert client.error("SET", "k", "v").startswith("NOREPLICAS ")
     replica.say("REPLCONF", "ACK", 1)
-    assert Guard.FEW_REPLICAS not in node.guards
-    replica.transport.close(after_output=False)
-    assert Guard.FEW_REPLICAS in node.guards
+    assert StateFlag.FEW_REPLICAS not in node.server_state
+    replica.session.close()
+    assert StateFlag.FEW_REPLICAS in node.server_state
 
 
 # --- Requests

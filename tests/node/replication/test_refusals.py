@@ -23,18 +23,10 @@ def wire(*commands: Words) -> bytes:
     return b"".join(map(encode_command, commands))
 
 
-@pytest.fixture(params=["compiled", "one by one"])
-def path(request: pytest.FixtureRequest, node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The way that commands before and behind the one in question take."""
-    if request.param == "one by one":
-        monkeypatch.setattr(node.dispatcher, "obey", lambda *_: (0, False))
-
-
 BEFORE = ["SET", "before", "1"]
 BEHIND = ["SET", "behind", "1"]
 
 
-@pytest.mark.usefixtures("path")
 @pytest.mark.parametrize(
     ("commands", "said"),
     [

@@ -22,10 +22,10 @@ def test_select_precedes_a_command_for_another_database() -> None:
     stream = Stream()
     stream.open_backlog(1000)
     for db_index in (0, 0, 3, 0):
-        stream.feed(db_index, [b"PING"])
+        stream.feed(db_index, PING)
     assert stream.take() == SELECT_0 + PING + PING + SELECT_3 + PING + SELECT_0 + PING
     stream.select_again()
-    stream.feed(0, [b"PING"])
+    stream.feed(0, PING)
     assert stream.take() == SELECT_0 + PING
 
 
@@ -39,7 +39,7 @@ def test_promotion_keeps_the_old_id_up_to_where_the_branch_begins() -> None:
     assert stream.names(b"a" * 40, 501)
     assert not stream.names(b"a" * 40, 502)
     assert stream.names(stream.replid, 10**9)
-    stream.feed(0, [b"PING"])
+    stream.feed(0, PING)
     assert stream.take().startswith(SELECT_0)
 
 

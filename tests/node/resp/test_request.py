@@ -1,25 +1,19 @@
-"""The request parser: its quick and its careful reader agree, whatever the bytes and however they are cut."""
+"""The request parser: its result is the same, whatever the bytes and however they are cut."""
 
 from __future__ import annotations
 
-import random
-import socket
 from itertools import pairwise
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.resp.request import (
-    LARGE_BULK_BYTES,
-    MAX_HEADER_BYTES,
-    MAX_INLINE_BYTES,
-    MAX_UNAUTHENTICATED_BULK_BYTES,
-    SPEAKS_TLS,
-    RequestParser,
-)
+from node.resp.request import SPEAKS_TLS, RequestParser
 
 MB = 1 << 20
+LARGE_BULK_BYTES = 65536
+MAX_HEADER_BYTES = MAX_INLINE_BYTES = 65536  # these limits are Redis's
+MAX_UNAUTHENTICATED_BULK_BYTES = 16384
 
 
 def _encoded(request: list[bytes]) -> bytes:
@@ -38,7 +32,6 @@ def _fed(chunks: list[bytes], max_bulk_bytes: int = MB) -> tuple[list[list[bytes
 
 
 def _bytewise(data: bytes) -> tuple[list[list[bytes]], bytes | None]:
-    """What the careful reader alone makes of it: the quick one never gets a whole request."""
     return _fed([data[at : at + 1] for at in range(len(data))])
 
 
@@ -54,8 +47,7 @@ _WORDS = st.one_of(
 _REQUESTS = st.lists(st.lists(_WORDS, min_size=1, max_size=5), max_size=6)
 _CUTS = st.lists(st.integers(0, 10_000), max_size=6)
 
-# Pieces of what a broken or hostile client sends. Those that hiredis takes for strings or arrays stand only
-# where a request begins, see the parser's docstring.
+# Pieces of what a broken or hostile client sends.
 _PIECES = st.sampled_from(
     [
         b"*1\r\n$4\r\nPING\r\n", b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n", b"PING\r\n", b"SET k 'a b'\n", b"\r\n",
@@ -82,7 +74,7 @@ def test_requests_come_out_as_they_went_in_however_they_are_cut(requests, cuts):
 
 @given(st.lists(_PIECES, max_size=8).map(b"".join), _CUTS)
 @settings(max_examples=400)
-def test_the_readers_agree_on_anything(data, cuts):
+def test_cuts_make_no_difference_to_anything(data, cuts):
     wanted = _bytewise(data)
     assert _fed([data] if data else []) == wanted
     assert _fed(_cut(data, cuts)) == wanted
@@ -96,7 +88,6 @@ def test_any_bytes_behind_a_good_request_leave_it_good(rest, cuts):
 
 @pytest.mark.parametrize("kind", [b"%1\r\n$1\r\na\r\n$1\r\nb\r\n", b"%0\r\n"])
 def test_a_map_is_no_request(kind):
-    """hiredis makes a dict of it, which no handler could take."""
     for data in (_encoded([b"PING"]) + kind, _encoded([b"PING"]) + kind + _encoded([b"PING"])):
         requests, _ = _fed([data])
         assert all(type(request) is list for request in requests)
@@ -136,8 +127,7 @@ def test_nothing_is_reserved_for_what_is_only_announced():
     parser = RequestParser()
     assert parser.feed(b"*1000000000\r\n$500000000\r\n") == []
     assert parser.error is None
-    assert parser.is_waiting
-    assert parser.pending_bytes() < 100
+    assert 0 < parser.pending_bytes() < 100
 
 
 def test_a_request_does_not_wait_for_as_much_as_the_one_before():
@@ -147,11 +137,11 @@ def test_a_request_does_not_wait_for_as_much_as_the_one_before():
 
 def test_pending_bytes_grow_with_what_is_held():
     parser = RequestParser()
-    parser.feed(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100\r\n" + b"x" * 40)
-    assert parser.pending_bytes() == 3 + 1 + 40
+    start = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100\r\n" + b"x" * 40
+    parser.feed(start)
+    assert parser.pending_bytes() == len(start)
     assert parser.feed(b"x" * 60 + b"\r\n") == [[b"SET", b"k", b"x" * 100]]
     assert parser.pending_bytes() == 0
-    assert not parser.is_waiting
 
 
 def test_keys_of_every_byte():
@@ -163,8 +153,7 @@ def test_keys_of_every_byte():
 
 def test_bounds_are_tighter_before_login():
     def error(data: bytes) -> bytes | None:
-        parser = RequestParser()
-        parser.authenticated = False
+        parser = RequestParser(is_trusted=False)
         parser.feed(data)
         return parser.error
 
@@ -186,7 +175,7 @@ def test_inline_words():
 )
 @pytest.mark.parametrize("surplus", range(4))
 def test_large_arguments_however_they_are_cut(chunk_bytes: int, surplus: int) -> None:
-    """They are gathered in chunks, whose ends may be anywhere, in the line end behind them too."""
+    """A chunk may end anywhere, even in the line end after an argument."""
     large = bytes(range(256)) * (LARGE_BULK_BYTES // 256) + b"x" * surplus
     requests = [[b"SET", b"k", large], [b"RESTORE", large, b"0", large, b"REPLACE"], [b"PING"]]
     data = b"".join(map(_encoded, requests))
@@ -196,34 +185,10 @@ def test_large_arguments_however_they_are_cut(chunk_bytes: int, surplus: int) ->
 
 def test_a_large_argument_counts_as_pending() -> None:
     parser = RequestParser()
-    parser.feed(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (2 * LARGE_BULK_BYTES) + b"x" * 1000)
+    start = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (2 * LARGE_BULK_BYTES)
+    parser.feed(start + b"x" * 1000)
     parser.feed(b"x" * 500)
-    assert parser.is_waiting
-    assert parser.pending_bytes() == 1504
-
-
-def test_a_large_argument_is_received_where_it_stays() -> None:
-    """And nothing of what is behind it."""
-    for size in (LARGE_BULK_BYTES, 5_000_000):
-        large = random.Random(size).randbytes(size)
-        data = _encoded([b"SET", b"k", large, b"NX"]) + _encoded([b"PING"])
-        parser, (theirs, ours) = RequestParser(), socket.socketpair()
-        found, sent = parser.feed(data[:1000]), 1000
-        ours.setblocking(False)
-        with theirs, ours:
-            while parser.large is not None:
-                sent += theirs.send(data[sent : sent + 100_000])
-                while parser.large is not None and not found:
-                    try:
-                        parser.large.receive(ours.fileno())
-                    except BlockingIOError:
-                        break
-                    found += parser.feed(b"")
-            theirs.sendall(data[sent:])
-            theirs.shutdown(socket.SHUT_WR)
-            while rest := ours.recv(1 << 16):
-                found += parser.feed(rest)
-        assert found == [[b"SET", b"k", large, b"NX"], [b"PING"]]
+    assert parser.pending_bytes() == len(start) + 1500
 
 
 @pytest.mark.parametrize("behind", [b"\x01\x02\x00\x01\x00", b"\x03\x00\n\n\n"])

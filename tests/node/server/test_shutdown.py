@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from node.base.clock import Clock
-from node.base.guards import Guards
+from node.base.state import ServerState
 from node.base.timers import Timers
 from node.client.registry import Clients
 from node.config.config import Config
@@ -25,7 +25,7 @@ class Surroundings:
         self.config = Config()
         clock = Clock()
         self.timers = Timers(clock, lambda: None)
-        self.clients = Clients(clock, Guards(), self.timers, pytest.fail)
+        self.clients = Clients(clock, ServerState(), self.timers, pytest.fail, lambda _error: None)
         self.lagging: list[str] = []
         self.failure = ""
         self.is_first_file_coming = False

@@ -37,7 +37,7 @@ def test_a_snapshot_and_what_follows_it_name_their_databases(node: Node, client:
     fill(client, 0, b"{a}0")
     fill(client, 2, b"{a}0", b"{a}2", b"{b}")
     fill(client, 5, b"{b}")
-    feed = Feed(node.after.sinks, lambda: node.table)
+    feed = Feed(node.propagation.sinks, lambda: node.table)
     taken = [b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))]
     feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
     client.call("SET", b"{b}", "not moved")
@@ -59,7 +59,7 @@ def test_a_snapshot_and_what_follows_it_name_their_databases(node: Node, client:
     )
     for words in RequestParser().feed(b"".join(taken)):
         staging.apply(client.session, words)
-    assert client.session.call.db.count == 0  # nothing is visible yet
+    assert client.session.db.count == 0  # nothing is visible yet
     assert [index for index, words in told if words[0] == b"SET"] == [0, 2, 2, 5]
     assert staging.publish() == 3
     for index, there in ((0, []), (2, [b"{a}0", b"{a}2"]), (5, [b"{a}5"])):

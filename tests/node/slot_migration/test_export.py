@@ -115,7 +115,7 @@ class Peer:
         while not self._unread:
             data = await self._stream.receive_some()
             assert data, "the source has closed"
-            self._unread += self._parser.feed(data)
+            self._unread += self._parser.feed(bytes(data))
         return self._unread.pop(0)
 
     async def be_granted(self) -> None:

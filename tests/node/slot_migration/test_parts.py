@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
+from node.app.wire_dispatch import make_dispatcher
+from node.base.state import StateFlag
 from node.rdb.primitives import FieldExpiry
-from node.resp.encode import command as encode
 from node.resp.request import RequestParser
-from node.client.session import Block
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
 from node.slot_migration.feed import Feed
 from node.slot_migration.job import Job, State
@@ -20,6 +21,7 @@ from node.slot_migration.slot_gate import SlotGate
 from node.slot_migration.snapshot import snapshot
 from node.slot_migration.staging import Staging, StagingError
 from node.slot_migration.tracking import Tracking
+from propagated import on_propagated
 
 KEY = b"{a}1"
 SLOT = key_slot(KEY)
@@ -27,84 +29,67 @@ SLOTS = SlotSet([SLOT])
 OTHER = b"{b}1"
 
 
-class FakeSlots:
-    def __init__(self) -> None:
-        self.held: list[int] = []
-
-    def hold(self, slot: int) -> None:
-        self.held.append(slot)
-
-    def free(self, slot: int) -> None:
-        self.held.remove(slot)
-
-
 @pytest.fixture
-def gate(node: Node) -> SlotGate:
-    return SlotGate(FakeSlots(), node.clients.end_block)
+def gate(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotGate:
+    """Is consulted for the node's requests, as in a cluster."""
+    made = SlotGate(node.server_state, node.clients.end_block)
+    monkeypatch.setattr(node, "migrations", SimpleNamespace(gate=made.check))
+    node.dispatcher = make_dispatcher(node)
+    node.dispatcher.containment = node.containment
+    node.loop.connect_to(node.dispatcher, None)
+    return made
 
 
-def ask(node: Node, client: Any, gate: SlotGate, *words: bytes) -> Block | None:
-    command = node.table.lookup(words[0])
-    assert command is not None
-    client.session.call.slot = key_slot(words[1]) if len(words) > 1 else 0
-    return gate.check(client.session, command, list(words))
+@pytest.mark.usefixtures("gate")
+def test_nothing_waits_while_nothing_is_held(client: Any) -> None:
+    assert client.raw("SET", KEY, "v") == b"+OK\r\n"
 
 
-def test_nothing_waits_while_nothing_is_held(node: Node, client: Any, gate: SlotGate) -> None:
-    assert ask(node, client, gate, b"SET", KEY, b"v") is None
-
-
-def test_writes_to_held_slots_wait_and_reads_do_not(node: Node, client: Any, gate: SlotGate) -> None:
+def test_writes_to_held_slots_wait_and_reads_do_not(gate: SlotGate, client: Any) -> None:
     gate.close(SLOTS, reads=False)
-    block = ask(node, client, gate, b"SET", KEY, b"v")
-    assert block is not None
-    assert block.retry
-    assert ask(node, client, gate, b"GET", KEY) is None
-    assert ask(node, client, gate, b"SET", OTHER, b"v") is None
+    assert client.raw("GET", KEY) == b"$-1\r\n"
+    assert client.raw("SET", OTHER, "v") == b"+OK\r\n"
+    assert client.raw("SET", KEY, "v") is None
+    assert client.session.blocked.retry
 
 
-def test_reads_wait_too_once_the_other_side_may_have_taken_over(
-    node: Node, client: Any, gate: SlotGate
-) -> None:
+def test_reads_wait_too_once_the_other_side_may_have_taken_over(gate: SlotGate, client: Any) -> None:
     gate.close(SLOTS, reads=False)
     gate.close(SLOTS, reads=True)
-    assert ask(node, client, gate, b"GET", KEY) is not None
-    assert ask(node, client, gate, b"GET", OTHER) is None
+    assert client.raw("GET", OTHER) == b"$-1\r\n"
+    assert client.raw("GET", KEY) is None
 
 
-def test_who_waits_asks_again_when_the_slots_are_open(node: Node, client: Any, gate: SlotGate) -> None:
+def test_a_waiting_request_runs_when_the_slots_are_open(node: Node, gate: SlotGate, client: Any) -> None:
     gate.close(SLOTS, reads=False)
-    block = ask(node, client, gate, b"SET", KEY, b"v")
-    assert block is not None
-    node.clients.block(client.session, block)
+    assert client.raw("SET", KEY, "v") is None
     gate.open(SLOTS)
     assert client.session.blocked is None
-    assert client.transport.resumed == 1
-    assert gate._slots.held == []  # type: ignore[attr-defined]
+    assert client.transport.sent == b"+OK\r\n"
+    assert StateFlag.SLOTS_HELD not in node.server_state
 
 
-def test_a_client_that_goes_away_is_forgotten(node: Node, client: Any, gate: SlotGate) -> None:
+def test_a_client_that_goes_away_is_forgotten(node: Node, gate: SlotGate, client: Any) -> None:
     gate.close(SLOTS, reads=False)
-    block = ask(node, client, gate, b"SET", KEY, b"v")
-    assert block is not None
-    node.clients.block(client.session, block)
-    node.clients.remove(client.session)
+    assert client.raw("SET", KEY, "v") is None
+    client.session.close()
+    assert gate._waiting == []
     gate.open(SLOTS)
-    assert client.transport.resumed == 0
+    assert client.transport.sent == b""
+    assert node.databases[0].count == 0
 
 
-def test_the_primarys_commands_are_not_held(node: Node, client: Any, gate: SlotGate) -> None:
+def test_the_primarys_commands_are_not_held(gate: SlotGate, client: Any) -> None:
     gate.close(SLOTS, reads=True)
     client.session.from_primary = True
-    assert ask(node, client, gate, b"SET", KEY, b"v") is None
+    assert client.raw("SET", KEY, "v") == b"+OK\r\n"
 
 
 # What changes
 
 
 def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any) -> None:
-    feed = Feed(node.after.sinks, lambda: node.table)
-    feed.table = node.table
+    feed = Feed(node.propagation.sinks, lambda: node.table)
     taken: list[bytes] = []
     feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
     client.call("SET", KEY, "v")
@@ -117,30 +102,30 @@ def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any
     client.call("EXPIRE", KEY, 10)
     feed.end(SLOTS)
     client.call("SET", KEY, "w")
-    assert taken == [
-        encode([b"SET", KEY, b"v"]),
-        encode([b"MSET", KEY, b"a", b"{a}2", b"b"]),
-        encode([b"INCR", b"{a}n"]),
-        encode([b"INCR", b"{a}n"]),
-        encode([b"PEXPIREAT", KEY, b"%d" % (node.clock.now_ms + 10_000)]),
+    assert RequestParser().feed(b"".join(taken)) == [
+        [b"SET", KEY, b"v"],
+        [b"MSET", KEY, b"a", b"{a}2", b"b"],
+        [b"INCR", b"{a}n"],
+        [b"INCR", b"{a}n"],
+        [b"PEXPIREAT", KEY, b"%d" % (node.clock.now_ms + 10_000)],
     ]
 
 
 def test_without_a_migration_nobody_is_told(node: Node) -> None:
-    feed = Feed(node.after.sinks, lambda: node.table)
-    before = list(node.after.sinks)
+    feed = Feed(node.propagation.sinks, lambda: node.table)
+    before = list(node.propagation.sinks)
     feed.begin(SLOTS, lambda _: None, FieldExpiry.REDIS)
-    assert len(node.after.sinks) == len(before) + 1
+    assert len(node.propagation.sinks) == len(before) + 1
     feed.end(SLOTS)
     feed.rest()
-    assert node.after.sinks == before
+    assert node.propagation.sinks == before
 
 
 def test_a_change_that_ends_a_migration_reaches_the_other_sinks(node: Node, client: Any) -> None:
-    feed = Feed(node.after.sinks, lambda: node.table)
+    feed = Feed(node.propagation.sinks, lambda: node.table)
     feed.begin(SLOTS, lambda _: feed.end(SLOTS), FieldExpiry.REDIS)
     propagated: list[list[bytes]] = []
-    node.after.sinks.append(lambda _db, words: propagated.append(words))
+    on_propagated(node, lambda _db, words: propagated.append(words))
     client.call("SET", KEY, "v")
     assert propagated == [[b"SET", KEY, b"v"]]
 
@@ -179,7 +164,7 @@ def test_what_is_staged_is_nowhere_to_be_seen_until_it_is_published(
 def test_a_batch_is_staged_up_to_what_is_not_ordinary(
     node: Node, client: Any, staging: Staging, told: list[list[bytes]], odd: list[bytes]
 ) -> None:
-    node.after.sinks.append(lambda _db, _words: None)
+    on_propagated(node, lambda _db, _words: None)
     ordinary = [[b"SET", KEY, b"1"], [b"INCR", KEY], [b"SADD", b"{a}s", b"m"], [b"SPOP", b"{a}s"]]
     assert staging.apply_ordinary(client.session, [*ordinary, odd, [b"INCR", KEY]]) == len(ordinary)
     assert told == [*ordinary[:3], [b"SREM", b"{a}s", b"m"]]
@@ -227,7 +212,7 @@ def test_a_replica_does_not_pass_over_what_it_cannot_stage(
     tracking.follow(client.session)
     job = Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0)
     tracking.add(job, "", staging)
-    assert node.dispatcher.execute(client.session, [b"SET", KEY, b"v"]) is None
+    assert node.dispatcher.execute(client.session, [b"SET", KEY, b"v"]) == b""
     refused = node.dispatcher.execute(client.session, [b"SET", KEY, b"w", b"IFNEWER"])
     assert refused == b"-ERR Slot import: ERR syntax error\r\n"
     assert told == [[b"SET", KEY, b"v"]]

@@ -12,8 +12,8 @@ import pytest
 import trio
 
 from ctl.commands.dashboard_site import Site
-from ctl.execute.dashboard.details import Closer
 from ctl.execute.dashboard.access import Gate
+from ctl.execute.dashboard.details import Closer
 from ctl.execute.dashboard.observer import Observer
 from ctl.execute.dashboard.web import listen, port_of, serve
 from ctl.inspection import Inspection, NodeFacts

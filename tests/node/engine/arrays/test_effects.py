@@ -15,6 +15,7 @@ from node.rdb.file import End, Item, Key, RdbReader
 from node.rdb.value import dump_payload, load_payload
 from node.values.digest import value_digest
 from node.values.limits import DEFAULT
+from propagated import on_propagated
 
 CHANGES = {
     "ARSET a 0 x y": ["arset"],
@@ -36,12 +37,12 @@ def test_changes_are_notified_and_propagated(client: Any, new_client: Any) -> No
     listener = new_client()
     listener.call("SUBSCRIBE", "__keyspace@0__:a")
     told: list[str] = []
-    client.node.after.sinks.append(lambda _db, said: told.append(b" ".join(said).decode()))
+    on_propagated(client.node, lambda _db, said: told.append(b" ".join(said).decode()))
     for words, events in CHANGES.items():
         told.clear()
         listener.transport.sent = b""
         client.call(*words.split())
-        client.node.reactor.settle()
+        client.node.loop.settle()
         assert told == ([words] if events else [])
         assert [
             each

@@ -130,7 +130,7 @@ class Model:
 
 @pytest.mark.parametrize("seed", range(16))
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
-    node.clock.update = lambda: node.clock.now_ms  # type: ignore[method-assign]
+    node.clock.is_stopped = True
     model = Model(client, node, seed)
     steps = [model.set, model.set, model.set, model.count, model.remove, model.take, model.look, model.scan]
     if seed % 2:

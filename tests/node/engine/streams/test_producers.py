@@ -9,10 +9,11 @@ import pytest
 
 from node.engine.streams.object import Producers, Stream
 from node.persistence.aof.commands import value_commands
+from propagated import on_propagated
 
 
 def _stream(client: Any) -> Stream:
-    stream = client.session.call.peek(b"s")
+    stream = client.session.peek(b"s")
     assert isinstance(stream, Stream)
     return stream
 
@@ -47,7 +48,7 @@ def test_the_oldest_ids_of_a_producer_go_first(client: Any) -> None:
 def test_other_settings_make_a_stream_forget(client: Any) -> None:
     first = client.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v")
     told: list[list[bytes]] = []
-    client.node.after.sinks.append(lambda _db, words: told.append(words))
+    on_propagated(client.node, lambda _db, words: told.append(words))
     client.call("XCFGSET", "s", "IDMP-MAXSIZE", 100)  # as it is
     assert client.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v") == first
     assert told == []

@@ -25,7 +25,7 @@ def test_what_a_producer_sends_again_is_known_on_either_side(client: Any, newest
         ):
             ours, theirs = f"ours{number}", f"theirs{number}"
             id = client.call("XADD", ours, *given, "*", *fields)
-            peer.restore(ours, 0, dump_payload(client.session.call.peek(ours.encode())))
+            peer.restore(ours, 0, dump_payload(client.session.peek(ours.encode())))
             assert peer.execute_command("XADD", ours, *given, "*", *fields) == id
             id = peer.execute_command("XADD", theirs, *given, "*", *fields[2:], *fields[:2])
             client.call("RESTORE", theirs, 0, peer.dump(theirs))

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from propagated import on_propagated
+
 
 @pytest.mark.parametrize(
     ("words", "expected"),
@@ -26,9 +28,9 @@ import pytest
 def test_replicas_are_told_what_every_version_knows(client: Any, words: str, expected: list[str]) -> None:
     client.call("SET", "k", "v")
     told: list[str] = []
-    client.node.after.sinks.append(lambda _db, said: told.append(b" ".join(said).decode()))
+    on_propagated(client.node, lambda _db, said: told.append(b" ".join(said).decode()))
     client.call(*words.split())
-    client.node.reactor.settle()
+    client.node.loop.settle()
     assert [each for each in told if each not in ("MULTI", "EXEC")] == expected
 
 

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from propagated import on_propagated
+
 
 @pytest.mark.parametrize(
     ("words", "expected"),
@@ -25,7 +27,7 @@ def test_replicas_are_told_of_a_set(client: Any, words: str, expected: list[str]
     client.call("SET", "k", 5)
     client.call("SET", "t", 5, "EX", 100)
     told: list[str] = []
-    client.node.after.sinks.append(lambda _db, said: told.append(b" ".join(said).decode()))
+    on_propagated(client.node, lambda _db, said: told.append(b" ".join(said).decode()))
     client.call(*words.split())
-    client.node.reactor.settle()
+    client.node.loop.settle()
     assert told == expected

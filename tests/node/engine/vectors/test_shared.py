@@ -38,7 +38,7 @@ def filled(client: Any) -> Any:
 def begin(client: Any, *options: bytes) -> LongSearch:
     """A search as it is before somebody runs it."""
     words = [b"VSIM", b"v", b"FP32", vector(random.Random(2)), *options]
-    assert type(VSIM(client.session.call, words)) is not bytes
+    assert type(VSIM(client.session, words)) is not bytes
     return begun_search(words)
 
 

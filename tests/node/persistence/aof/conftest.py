@@ -62,7 +62,7 @@ def written(node: Node, tmp_path: Path) -> Callable[[], list[list[bytes]]]:
     """The commands in the increment, after a turn's end."""
 
     def read() -> list[list[bytes]]:
-        node.reactor.settle()
+        node.loop.settle()
         data = (tmp_path / "appendonlydir" / "appendonly.aof.1.incr.aof").read_bytes()
         items = list(Scanner().feed(data))
         return [argv for item in items if isinstance(item, Batch) for argv in item.commands]

@@ -15,6 +15,7 @@ from node.app.node import Node
 from node.app.run import load_data
 from node.config import table as directives
 from node.persistence.aof.errors import AofError
+from propagated import on_propagated
 
 FILL = (
     "SET s v|SET e v PXAT 99999999999999|RPUSH l a b|HSET h f v|SADD t a b|ZADD z 1 a|XADD x 1-1 f v"
@@ -59,7 +60,7 @@ def test_nobody_is_told(client: Any, written: Callable[[], list[list[bytes]]]) -
     """Neither the files nor replicas: for them nothing has changed."""
     told: list[list[bytes]] = []
     before, total = written(), client.node.changes.total
-    client.node.after.sinks.append(lambda _db, argv: told.append(argv))
+    on_propagated(client.node, lambda _db, argv: told.append(argv))
     client.call("DEBUG", "LOADAOF")
     assert written() == before
     assert told == []
@@ -113,7 +114,7 @@ def test_files_that_cannot_be_loaded_end_the_process(
     def end(status: int) -> None:
         raise EndError(status)
 
-    client.node.reactor.settle()
+    client.node.loop.settle()
     monkeypatch.setattr(os, "_exit", end)
     with (tmp_path / "appendonlydir" / "appendonly.aof.1.incr.aof").open("ab") as file:
         file.write(b"nonsense\r\n")

@@ -82,7 +82,7 @@ async def test_a_transaction_without_its_end_is_cut_off_from_its_beginning(
     node = make_node(appendonly=True, appendfilename="a")
     await load_data(node)
     assert (_value(node, b"a"), _value(node, b"b")) == (1, None)
-    node.after.propagate(0, [b"SET", b"later", b"1"])
+    node.propagation.propagate(0, [b"SET", b"later", b"1"])
     node.aof.close()
     again = make_node(appendonly=True, appendfilename="a")
     await load_data(again)

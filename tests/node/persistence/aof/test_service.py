@@ -13,7 +13,7 @@ import trio
 
 from node.app.node import Node
 from node.app.run import load_data
-from node.base.guards import Guard
+from node.base.state import StateFlag
 from node.persistence.aof import writer
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff
@@ -74,11 +74,8 @@ def _config(client: Any, name: str, value: str) -> None:
 
 
 def test_changes_are_written_at_the_turns_end_with_their_database(client: Any, written: Written) -> None:
-    client.call("SET", "a", "1")
-    client.call("GET", "a")
-    client.call("SELECT", 2)
-    client.call("SETEX", "b", 100, "x")
-    client.call("DEL", "nothing")
+    client.node.clock.is_stopped = True
+    client.feed(b"SET a 1\r\nGET a\r\nSELECT 2\r\nSETEX b 100 x\r\nDEL nothing\r\n")
     due = client.node.clock.now_ms + 100_000
     assert written() == [
         [b"SELECT", b"0"],
@@ -96,8 +93,9 @@ def test_a_transaction_is_written_whole(client: Any, written: Written) -> None:
 
 def test_expired_keys_are_written_as_deleted(client: Any, written: Written) -> None:
     node = client.node
+    node.clock.is_stopped = True
+    _config(client, "appendfsync", "no")
     client.call("PSETEX", "a", 10, "x")
-    node.clock.update = lambda: node.clock.now_ms
     node.clock.now_ms += 20
     client.call("GET", "a")
     assert written()[-1] == [b"UNLINK", b"a"]
@@ -105,13 +103,13 @@ def test_expired_keys_are_written_as_deleted(client: Any, written: Written) -> N
 
 def test_times_are_annotated_once_a_second(client: Any, increment: Path) -> None:
     node = client.node
-    node.clock.update = lambda: node.clock.now_ms
+    node.clock.is_stopped = True
     _config(client, "appendfsync", "no")
     _config(client, "aof-timestamp-enabled", "yes")
     for _ in range(3):
         for _ in range(3):
             client.call("INCR", "a")
-            node.reactor.settle()
+            node.loop.settle()
         node.clock.now_ms += 1000
     stamps = [line for line in increment.read_bytes().splitlines() if line.startswith(b"#")]
     first_s = node.clock.now_ms // 1000 - 3
@@ -122,8 +120,8 @@ def test_without_an_aof_nobody_is_told(make_node: Callable[..., Node]) -> None:
     """The hook costs nothing when it is not used."""
     node = make_node()
     trio.run(load_data, node)
-    assert node.aof.writer.feed not in node.after.sinks
-    assert node.aof.writer.flush not in node.reactor.before_flush
+    assert node.aof.writer.feed not in node.propagation.sinks
+    assert node.aof.writer.flush not in node.loop.before_sleep
     assert not Path(node.aof.directory.path).exists()
 
 
@@ -132,12 +130,10 @@ def test_without_an_aof_nobody_is_told(make_node: Callable[..., Node]) -> None:
 
 def test_always_syncs_once_a_turn(client: Any, disk: Disk, written: Written) -> None:
     _config(client, "appendfsync", "always")
-    for number in range(100):
-        client.call("SET", f"k{number}", "x")
-    assert disk.syncs == 0
+    assert client.feed(b"".join(b"SET k%d x\r\n" % number for number in range(100))) == b"+OK\r\n" * 100
     assert len(written()) == 101
     assert disk.syncs == 1
-    client.node.reactor.settle()
+    client.node.loop.settle()
     assert disk.syncs == 1
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
 
@@ -146,7 +142,7 @@ def test_no_and_everysec_sync_nothing_in_the_turn(client: Any, disk: Disk) -> No
     for policy in ("no", "everysec"):
         _config(client, "appendfsync", policy)
         client.call("SET", "a", policy)
-        client.node.reactor.settle()
+        client.node.loop.settle()
     assert disk.syncs == 0
 
 
@@ -158,14 +154,14 @@ async def test_everysec_syncs_in_a_thread_once_a_second(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(aof.run)
         client.call("SET", "a", "1")
-        client.node.reactor.settle()
+        client.node.loop.settle()
         synced = trio.Event()
         aof.writer.on_synced.append(synced.set)
         await synced.wait()
         assert disk.syncs == 1
         aof.writer.on_synced.clear()
         client.call("SET", "a", "2")
-        client.node.reactor.settle()
+        client.node.loop.settle()
         assert not aof.writer.syncing, "the second is not over"
         assert 0.5 < aof.writer.due_in_s() <= 1
         nursery.cancel_scope.cancel()
@@ -178,13 +174,13 @@ def test_a_write_waits_for_a_sync_for_two_seconds(
     now_s = [1000.0]
     monkeypatch.setattr(writer.time, "monotonic", lambda: now_s[0])
     client.call("SET", "a", "1")
-    node.reactor.settle()
+    node.loop.settle()
     assert node.aof.writer.syncing, "the thread has been asked, and never answers here"
     size = increment.stat().st_size
     client.call("SET", "b", "1")
     for step_s in (0.0, 1.0, 0.9):
         now_s[0] += step_s
-        node.reactor.settle()
+        node.loop.settle()
         assert increment.stat().st_size == size
     assert node.aof.writer.delayed_fsync == 0
     now_s[0] += 0.2
@@ -199,11 +195,11 @@ def test_a_child_that_writes_may_have_the_disk(client: Any, disk: Disk) -> None:
     node = client.node
     node.forks.claim("rdb")
     client.call("SET", "a", "1")
-    node.reactor.settle()
+    node.loop.settle()
     assert disk.syncs == 0
     node.forks.release()
     client.call("SET", "a", "1")
-    node.reactor.settle()
+    node.loop.settle()
     assert disk.syncs == 1
 
 
@@ -218,9 +214,8 @@ def test_half_a_command_is_taken_back_and_writes_are_refused_until_there_is_spac
     client.call("SET", "a", "1")
     written()
     before = increment.read_bytes()
-    client.call("SET", "b", "1")
     disk.takes = 10
-    node.reactor.settle()
+    client.call("SET", "b", "1")
     assert increment.read_bytes() == before
     assert client.error("SET", "c", "1") == (
         "MISCONF Errors writing to the AOF file: No space left on device"
@@ -239,9 +234,8 @@ def test_what_cannot_be_taken_back_is_gone_on_from(
     client: Any, disk: Disk, increment: Path, written: Written
 ) -> None:
     node = client.node
-    client.call("SET", "a", "x" * 100)
     disk.takes, disk.truncate_fails = 10, True
-    node.reactor.settle()
+    client.call("SET", "a", "x" * 100)
     assert increment.stat().st_size == 10
     disk.takes = None
     node.aof.tick()
@@ -272,14 +266,13 @@ def test_a_replica_that_cannot_write_ends_unless_it_may_go_on(client: Any, disk:
     _config(client, "replica-ignore-disk-write-errors", "yes")
     for _ in range(2):
         disk.takes = 0
-        node.after.propagate(0, [b"SET", b"a", b"1"])
-        node.reactor.settle()
+        node.propagation.propagate(0, [b"SET", b"a", b"1"])
+        node.loop.settle()
     assert (
         capfd.readouterr().out.count("Replica is applying a command even though it is unable to write") == 1
     )
-    _config(client, "replica-ignore-disk-write-errors", "no")
     with pytest.raises(EndError, match="Replica was unable to write command to disk"):
-        node.reactor.settle()
+        _config(client, "replica-ignore-disk-write-errors", "no")
     disk.takes = None
 
 
@@ -290,11 +283,11 @@ def test_what_cannot_be_synced_ends_a_replica_too(
     """As in Valkey's writeCommandsDeniedByDiskError: with the next write of the primary."""
     node = client.node
     node.replication.follow("127.0.0.1", 1)
-    monkeypatch.setattr(node.aof.writer, "_sync_error", "Input/output error")
-    node.reactor.settle()
-    node.after.propagate(0, [b"SET", b"a", b"1"])
+    monkeypatch.setattr(node.aof.writer, "sync_error", "Input/output error")
+    node.loop.settle()
+    node.propagation.propagate(0, [b"SET", b"a", b"1"])
     with pytest.raises(EndError, match="unable to write command to disk: Input/output error"):
-        node.reactor.settle()
+        node.loop.settle()
 
 
 @pytest.mark.usefixtures("deadly")
@@ -302,10 +295,9 @@ def test_what_cannot_be_synced_ends_a_replica_too(
 def test_with_always_the_node_ends(client: Any, disk: Disk, fault: str) -> None:
     aof = client.node.aof
     _config(client, "appendfsync", "always")
-    client.call("SET", "a", "1")
     disk.takes, disk.sync_fails = (0, False) if fault == "write" else (None, True)
     with pytest.raises(EndError, match="'always'"):
-        client.node.reactor.settle()
+        client.call("SET", "a", "1")
     assert not aof.is_safe(aof.writer.fed)
     disk.takes, disk.sync_fails = None, False
 
@@ -318,10 +310,10 @@ async def test_a_sync_that_fails_refuses_writes_until_one_succeeds(
         nursery.start_soon(node.aof.run)
         disk.sync_fails = True
         client.call("SET", "a", "1")
-        node.reactor.settle()
+        node.loop.settle()
         await wait_until_async(lambda: node.aof.writer.error, "the sync fails")
         assert "Input/output error" in client.error("SET", "a", "1")
-        assert Guard.APPEND_ONLY in node.guards
+        assert StateFlag.AOF_FAILED in node.server_state
         disk.sync_fails = False
         node.aof.writer.hurry()
         await wait_until_async(lambda: not node.aof.writer.error, "the sync succeeds")

@@ -1,0 +1,25 @@
+"""See state.pyx."""
+
+from libc.stdint cimport uint32_t
+
+
+cpdef enum StateFlag:
+    LOADING = 0x1
+    ASYNC_LOADING = 0x2  # a snapshot is loaded beside the data, which is still served
+    PAUSED = 0x4
+    BUSY = 0x8  # a script has run for longer than busy-reply-threshold
+    STALE = 0x10  # a replica without its primary, and replica-serve-stale-data is no
+    REPLICA = 0x20  # and read-only
+    FEW_REPLICAS = 0x40
+    DURABLE = 0x80  # replies to writes wait for replicas
+    OUT_OF_MEMORY = 0x100
+    SAVE_FAILED = 0x200
+    AOF_FAILED = 0x400
+    IMPORT_MODE = 0x800
+    SLOTS_HELD = 0x1000
+
+
+cdef class ServerState:
+    cdef readonly int flags
+    cdef uint32_t* holds  # by slot; NULL unless SLOTS_HELD
+    cdef Py_ssize_t _hold_count

@@ -1,0 +1,116 @@
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Any, Protocol
+
+from node.client.blocks import Block
+from node.client.modes import Tracked, Transaction, Watch
+from node.client.subscriptions import Subscriptions
+from node.engine.events import EventClass
+from node.engine.rights import Rights
+from node.keyspace.changes import Changes
+from node.keyspace.database import Database, Value
+from node.registry.command import Command
+from node.resp.encode import Encoder
+from node.values.limits import Limits
+
+class _User(Protocol):
+    @property
+    def is_restricted(self) -> bool: ...
+    @property
+    def rights(self) -> Rights: ...
+
+class ReplyMode(IntEnum):
+    ON = ...
+    OFF = ...
+    SKIP_NEXT = ...
+    SKIP = ...
+
+class HeldReplies:
+    offset: int
+    since_ms: int
+    def release(self) -> None: ...
+    def fail(self, error: bytes) -> int: ...
+
+class Host:
+    server: Any
+    query_limit_bytes: int
+
+class Client:
+    id: int
+    address: bytes
+    local_address: bytes
+    name: bytes
+    lib_name: bytes
+    lib_version: bytes
+    user: bytes
+    password: bytes
+    over_tls: bool
+    authenticated: bool
+    rights: Rights | None
+    created_ms: int
+    last_seen_ms: int
+    total_commands: int
+    last_command: Command | None
+    is_replica: bool
+    from_primary: bool
+    moves_slots: bool
+    is_loader: bool
+    monitors: bool
+    intercept: Callable[[list[bytes]], bool] | None
+    intercept_many: Callable[[list[list[bytes]]], int] | None
+    on_close: Callable[[], None] | None
+    protocol: int
+    reply_mode: ReplyMode
+    readonly: bool
+    asking: bool
+    follows_redirects: bool
+    imports: bool
+    no_evict: bool
+    no_touch: bool
+    transaction: Transaction | None
+    watch: Watch | None
+    subscriptions: Subscriptions | None
+    tracked: Tracked | None
+    databases: list[Database]
+    db: Database
+    database: Database
+    changes: Changes
+    served: bytearray
+    now_ms: int
+    slot: int
+    reply: Encoder
+    limits: Limits
+    in_unit: bool
+    may_block: bool
+    in_subscriber_mode: bool
+    blocked: Block | None
+    closing: bool
+    is_connected: bool
+    fd: int
+    socket: object
+    def __init__(self, id: int, databases: list[Database], changes: Changes, served: bytearray) -> None: ...
+    def changed(self, kind: EventClass, event: bytes, key: bytes) -> None: ...
+    def changed_in(self, db: Database, kind: EventClass, event: bytes, key: bytes) -> None: ...
+    def rewrite(self, *commands: list[bytes]) -> None: ...
+    def read(self, key: bytes) -> Value | None: ...
+    def inspect(self, key: bytes) -> Value | None: ...
+    def peek(self, key: bytes) -> Value | None: ...
+    def remove(self, key: bytes) -> Value | None: ...
+    def speak(self, encoder: Encoder) -> None: ...
+    def restrict(self, user: _User) -> None: ...
+    def trust(self) -> None: ...
+    def send(self, data: bytes) -> None: ...
+    def send_with_next(self, data: bytes) -> None: ...
+    def send_now(self) -> None: ...
+    def push(self, message: bytes) -> None: ...
+    def answer(self, reply: bytes) -> int: ...
+    def answer_paced(self, chunks: list[bytes]) -> None: ...
+    def when_sent(self, callback: Callable[[], None]) -> None: ...
+    def output_bytes(self) -> int: ...
+    def output_parts(self) -> int: ...
+    def pending_bytes(self) -> int: ...
+    def check_output_limit(self) -> bool: ...
+    def may_queue(self, size: int) -> bool: ...
+    def resume(self) -> None: ...
+    def close(self, reason: str = ...) -> None: ...
+    def close_after_reply(self) -> None: ...

@@ -1,0 +1,31 @@
+"""See output.pyx."""
+
+from libc.stdint cimport uint64_t
+
+cdef enum:
+    CHUNK_BYTES_MAX = 131072
+
+
+cdef extern from "<sys/uio.h>" nogil:
+    struct iovec:
+        void* iov_base
+        size_t iov_len
+
+
+cdef struct Chunk:
+    Chunk* next
+    size_t start, end, capacity
+    char data[1]  # allocated with `capacity`
+
+
+cdef struct Output:  # all zeros: empty
+    Chunk* first
+    Chunk* last
+    size_t size
+    uint64_t consumed  # since the beginning
+
+
+cdef void append_output(Output* output, const char* data, size_t size) noexcept nogil
+cdef int gather_output(const Output* output, iovec* parts, int most) noexcept nogil
+cdef void move_output(Output* source, Output* target, size_t size) noexcept nogil
+cdef size_t count_chunks(const Output* output) noexcept nogil

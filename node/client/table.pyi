@@ -1,0 +1,30 @@
+from collections.abc import Callable, Iterable, Iterator
+
+from node.base.clock import Clock
+from node.base.timetable import Timetable
+from node.client.blocks import Block
+from node.client.client import Client
+
+POSTPONED: bytes
+INTERNAL_ERROR: bytes
+
+class ClientTable:
+    clock: Clock
+    by_id: dict[int, Client]
+    blocked: dict[int, Client]
+    next_ids: Iterator[int]
+    on_removed: list[Callable[[Client], None]]
+    def __init__(
+        self,
+        clock: Clock,
+        timers: Timetable,
+        report: Callable[[BaseException, Client | None], None],
+        count_error: Callable[[bytes], None],
+    ) -> None: ...
+    def __iter__(self) -> Iterator[Client]: ...
+    def add(self, client: Client) -> None: ...
+    def remove(self, client: Client) -> None: ...
+    def abort(self, error: BaseException, clients: Iterable[Client | None] = ()) -> None: ...
+    def block(self, client: Client, block: Block) -> None: ...
+    def unblock(self, client: Client, reply: bytes) -> None: ...
+    def end_block(self, client: Client) -> None: ...

@@ -1,0 +1,56 @@
+"""A transaction as one request, for the services that decide whether EXEC may run here and now.
+
+Source: the cluster specification, "Multi-keys operations".
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from node.base.integers import parse_integer
+from node.registry.command import Command
+from node.registry.keyspec import KeyFlag
+
+if TYPE_CHECKING:
+    from node.client.client import Client
+    from node.keyspace.database import Database
+
+
+class CombinedCommand(Command):
+    """EXEC with the keys of all its requests as arguments; `databases` has each key's database."""
+
+    def __init__(self, execute: Command, flags: int) -> None:
+        super().__init__(execute.spec, execute.run)
+        self.flags = flags
+        self.positions: list[tuple[int, KeyFlag]] = []
+        self.databases: list[Database] = []
+        self.spans = False
+
+    def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:  # noqa: ARG002  those of as_one
+        return self.positions
+
+
+def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[bytes]]:
+    """The client's open transaction as a command with these flags, and its request."""
+    assert client.transaction is not None
+    combined, argv, database = CombinedCommand(execute, flags), [execute.name], client.db
+    for command, request in client.transaction.requests():
+        index = parse_integer(request[1]) if command.name == b"SELECT" else None
+        if index is not None and 0 <= index < len(client.databases):
+            database = client.databases[index]
+        with suppress(ValueError):  # the handler reports a malformed request
+            for position, key_flags in command.keys_of(request):
+                combined.positions.append((len(argv), key_flags))
+                combined.databases.append(database)
+                argv.append(request[position])
+        combined.spans |= spans_databases(command, request)
+    combined.has_keys = bool(combined.positions)
+    return combined, argv
+
+
+def spans_databases(command: Command, argv: list[bytes]) -> bool:
+    """Whether a request names keys in two databases; only one of them may have migrated with its slot."""
+    if command.name == b"COPY":
+        return any(argument.upper() == b"DB" for argument in argv[3:])
+    return command.name == b"MOVE" or (isinstance(command, CombinedCommand) and command.spans)

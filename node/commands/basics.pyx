@@ -1,0 +1,60 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The commands that clients send all the time, and that touch no data: PING, ECHO, SELECT, TIME."""
+
+from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
+
+from node.base.clock cimport time_of_day, timespec
+from node.dispatch.call cimport Call, server_handler
+
+from node.registry.spec import FAST, LOADING, STALE, compiled
+
+
+cdef int ping(Call call) except -1:
+    if call.argc > 2:
+        return call.reply_error(b"ERR wrong number of arguments for 'ping' command")
+    if call.client.subscriptions is not None and call.client.protocol == 2:  # every reply is an array there
+        call.reply(b"*2\r\n$4\r\npong\r\n", 14)
+        return echo(call) if call.argc == 2 else call.reply_bulk(b"", 0)
+    return echo(call) if call.argc == 2 else call.reply(b"+PONG\r\n", 7)
+
+
+cdef int echo(Call call) except -1:
+    return call.reply_bulk(call.argv[1], call.sizes[1])
+
+
+cdef int select(Call call) except -1:
+    cdef int64_t index
+    if not call.integer(1, &index):
+        return 0
+    if not INT32_MIN <= index <= INT32_MAX:
+        return call.reply_error(b"ERR value is out of range, value must between -2147483648 and 2147483647")
+    if call.db.is_clustered and index:
+        return call.reply_error(b"ERR SELECT is not allowed in cluster mode")
+    if not 0 <= index < len(call.client.databases):
+        return call.reply_error(b"ERR DB index is out of range")
+    call.client.db = call.client.databases[index]
+    return call.reply(b"+OK\r\n", 5)
+
+
+cdef int time(Call call) except -1:
+    cdef timespec now = time_of_day()  # not the cached time of the turn
+    call.reply(b"*2\r\n", 4)
+    call.reply_integer_bulk(now.tv_sec)
+    return call.reply_integer_bulk(now.tv_nsec // 1000)
+
+
+ANY_TIME = LOADING | STALE | FAST
+CONNECTION = {"group": "connection", "categories": ["connection"], "since": "1.0.0", "complexity": "O(1)"}
+
+compiled(
+    server_handler(ping), b"PING", "Returns the server's liveliness response: PONG, or the argument.",
+    arity=-1, flags=FAST, tips=("request_policy:all_shards", "response_policy:all_succeeded"), **CONNECTION,
+)
+compiled(server_handler(echo), b"ECHO", "Replies with its argument.", arity=2, flags=ANY_TIME, **CONNECTION)
+compiled(
+    server_handler(select), b"SELECT", "Chooses the database for this client's next requests.", arity=2, flags=ANY_TIME, **CONNECTION
+)
+compiled(
+    server_handler(time), b"TIME", "Returns the server's time: Unix seconds, and the microseconds of the second.",
+    arity=1, group="server", since="2.6.0", flags=ANY_TIME, complexity="O(1)", tips=("nondeterministic_output",),
+)

@@ -1,0 +1,142 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""MULTI, EXEC and WATCH: requests that run together, provided that no watched key has changed.
+
+After MULTI the dispatcher checks each request and queues it. EXEC is checked as one request with the flags and
+keys of them all, and runs them as one unit, unless one was rejected (EXECABORT) or a watched key was touched.
+
+Source: https://redis.io/docs/interact/transactions/; the cluster specification, "Multi-keys operations".
+"""
+
+from libc.string cimport strlen
+
+from node.client.client cimport Client
+from node.client.modes cimport Transaction
+from node.dispatch.call cimport Call, server_handler
+from node.dispatch.dispatcher cimport Dispatcher
+from node.engine.request cimport LARGE_BYTES, Request
+from node.registry.command cimport Command
+from node.resp.request cimport parse_encoded
+
+from node.registry.keyspec import keys
+from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, compiled
+
+cdef enum:
+    MULTI_BYTES = 15
+
+cdef const char* _TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
+
+
+cdef int multi(Call call) except -1:
+    if call.client.transaction is not None:
+        return call.reply_error(b"ERR MULTI calls can not be nested")
+    call.client.transaction = Transaction.__new__(Transaction)
+    return call.reply(b"+OK\r\n", 5)
+
+
+cdef int exec_(Call call) except -1:
+    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
+    cdef Client client = call.client
+    cdef Transaction transaction = client.transaction
+    cdef Command command = call.command
+    cdef const char* name = call.argv[0]
+    cdef size_t name_bytes = call.sizes[0], request_bytes = call.size_on_wire()
+    cdef bint is_touched, was_in_unit
+    if transaction is None:
+        return call.reply_error(b"ERR EXEC without MULTI")
+    is_touched = dispatcher.effects.watches.is_touched(client)
+    dispatcher.discard(client)
+    if transaction.is_broken:
+        return call.reply_error(b"EXECABORT Transaction discarded because of previous errors.")
+    if is_touched:
+        return call.reply_null_array()
+    arguments = call.argument_list  # may own the name
+    was_in_unit = dispatcher.enter_unit(client)
+    try:
+        _run_all(dispatcher, call, transaction)
+    finally:
+        dispatcher.observers.end_run(call)
+        call.begin_args(1)
+        call.argv[0], call.sizes[0], call.argument_list = name, name_bytes, arguments
+        call.encoded, call.request_bytes = NULL, request_bytes
+        call.prepare(command)
+        call.begin_changes()
+        call.key_count, call.slot, call.queued_bytes = 0, transaction.slot, MULTI_BYTES + transaction.encoded.size
+        dispatcher.leave_unit(client, was_in_unit)
+    return 0
+
+
+cdef int _run_all(Dispatcher dispatcher, Call call, Transaction transaction) except -1:
+    """Runs the queued requests in `call`, so that each reply follows the one before."""
+    cdef Client client = call.client
+    cdef Command command
+    cdef size_t at = 0, start, begin = call.out_bytes, granted = LARGE_BYTES
+    call.reply_length(c"*", len(transaction.commands))
+    for command in transaction.commands:
+        call.encoded, call.request_bytes = transaction.encoded.start + at, transaction.encoded.size - at
+        parse_encoded(call, call.encoded, &call.request_bytes)
+        at += call.request_bytes
+        call.prepare(command)
+        start = call.out_bytes
+        if client.rights is not None and not dispatcher.checks.is_permitted(call):
+            if (error := dispatcher.checks.deps.acl.refusal_in_exec(client, command, call.arguments())) is not None:
+                call.reply_bytes(b"-%b\r\n" % error)
+                continue
+        dispatcher.run(call)
+        if client.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
+            client.last_command, error = command, call.out[start:call.out_bytes]
+            call.drop_reply(begin)
+            return call.reply_bytes(error)
+        if command.engine_handler == NULL and call.out_bytes > granted:  # the engine checks by itself
+            if Request._may_grow(call, call.out_bytes):
+                granted = call.out_bytes + call.out_bytes // 4
+            else:
+                call.drop_reply(start)
+                call.reply(_TOO_LARGE, strlen(_TOO_LARGE))
+    return 0
+
+
+cdef int discard(Call call) except -1:
+    if call.client.transaction is None:
+        return call.reply_error(b"ERR DISCARD without MULTI")
+    (<Dispatcher> call.dispatcher).discard(call.client)
+    return call.reply(b"+OK\r\n", 5)
+
+
+cdef int watch(Call call) except -1:
+    cdef int arg
+    if call.client.transaction is not None:
+        return call.reply_error(b"ERR WATCH inside MULTI is not allowed")
+    call.client.has_state = True
+    for arg in range(1, call.argc):
+        (<Dispatcher> call.dispatcher).effects.watches.watch(call.client, call.argv[arg][:call.sizes[arg]])
+    return call.reply(b"+OK\r\n", 5)
+
+
+cdef int unwatch(Call call) except -1:
+    (<Dispatcher> call.dispatcher).effects.watches.unwatch(call.client)
+    return call.reply(b"+OK\r\n", 5)
+
+
+FLAGS = NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY
+GROUP = {"group": "transactions", "categories": ["transaction"]}
+
+compiled(
+    server_handler(multi), b"MULTI", "Starts a transaction: requests are queued until EXEC.",
+    arity=1, since="1.2.0", flags=FLAGS, complexity="O(1)", **GROUP,
+)
+compiled(
+    server_handler(exec_), b"EXEC", "Executes all commands of a transaction.",
+    arity=1, since="1.2.0", flags=NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG, complexity="Depends on the queued commands", **GROUP,
+)
+compiled(
+    server_handler(discard), b"DISCARD", "Discards the queued commands of a transaction and unwatches all keys.",
+    arity=1, since="2.0.0", flags=FLAGS, complexity="O(N), N: requests queued", **GROUP,
+)
+compiled(
+    server_handler(watch), b"WATCH", "Makes the next transaction abort if any of these keys changes before EXEC.",
+    arity=-2, since="2.2.0", flags=FLAGS, keys=[keys(1, RO)], complexity="O(N), N: keys", **GROUP,
+)
+compiled(
+    server_handler(unwatch), b"UNWATCH", "Forgets which keys are watched.",
+    arity=1, since="2.2.0", flags=FLAGS, complexity="O(1)", **GROUP,
+)

@@ -1,3 +1,0 @@
-from node.compiled.plane import Plane
-
-def install(plane: Plane) -> None: ...

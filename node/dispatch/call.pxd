@@ -1,0 +1,78 @@
+"""See call.pyx."""
+
+from cpython.object cimport PyObject
+from libc.stdint cimport int64_t, uint64_t
+
+from node.client.client cimport Client
+from node.engine.buffer cimport Buffer
+from node.engine.request cimport Request
+from node.registry.command cimport Command, CommandIndex, ServerHandler
+
+cdef enum:
+    LENT_MAX = 16
+    PREFETCHED_MAX = 16
+    NOT_LOCATED = -1
+
+
+cdef struct Lent:  # a long string that a reply references instead of copying
+    size_t at  # its offset among the copied reply bytes
+    const char* start
+    size_t size
+
+
+cdef class Call(Request):
+    cdef object dispatcher
+    cdef Client client
+    cdef Command command  # None between commands
+    # The request as it was received
+    cdef const char* encoded  # NULL unless it is canonical
+    cdef size_t request_bytes  # 0: not known
+    cdef size_t queued_bytes  # for EXEC: those of the whole transaction
+    # Its keys
+    cdef Buffer _keys
+    cdef int key_count  # or NOT_LOCATED
+    cdef int slot  # of the first key, or NO_SLOT
+    cdef bint is_cross_slot
+    # Its reply
+    cdef bint may_lend
+    cdef Lent[LENT_MAX] _lent
+    cdef int lent_count
+    cdef size_t lent_bytes
+    # The requests that follow it
+    cdef int[PREFETCHED_MAX] _next_slots
+    cdef uint64_t[PREFETCHED_MAX] _next_hashes
+    cdef int _prefetched_arg, _prefetched, _next
+    # The run of requests that is being timed: see observers.pyx
+    cdef Command repeated
+    cdef int repeats
+    cdef int64_t repeats_since_ns
+
+    cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1
+    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1
+    cdef int use_args(self, list arguments) except -1
+    cdef int prepare(self, Command command) except -1
+    cdef int locate_keys(self) except -1
+    cdef void _add_key(self, int arg) noexcept
+    cdef size_t size_on_wire(self) noexcept
+    cdef void encode(self, Buffer* into) noexcept
+    cdef int fail(self, bytes error) except -1
+    cdef int reply_bytes(self, bytes reply) except -1
+    cdef bytes take_reply(self)
+    cdef int commit(self, bint may_send) except -1
+
+    cdef inline const int* keys(self) noexcept:
+        """After `locate_keys`: the indexes of the arguments that are keys."""
+        return <const int*> self._keys.start
+
+    cdef inline size_t reply_end(self) noexcept:
+        """The size of all replies that the client has not been given yet."""
+        return self.out_bytes + self.lent_bytes
+
+
+# Runs a command, and writes its reply or sets its error. It may also raise CommandError.
+ctypedef int (*Serve)(Call call) except -1
+
+cdef ServerHandler server_handler(Serve run)
+cdef void encode_args(Buffer* into, const char** argv, const size_t* sizes, int argc) noexcept nogil
+cdef void append_length(Buffer* into, char kind, size_t length) noexcept nogil
+cdef void append_bulk(Buffer* into, const char* data, size_t size) noexcept nogil

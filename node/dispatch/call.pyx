@@ -1,0 +1,237 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""A client's request while it is served: the engine's `Request`, with its client, command and keys.
+
+The dispatcher has one `Call` for each level of nesting (a script's commands run one level below the script),
+and reuses it. The replies to a client's pipelined requests collect here, and are committed to its output
+together.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from libc.string cimport memcpy
+
+from node.client.modes cimport NO_SLOT
+from node.client.output cimport iovec
+from node.engine.buffer cimport append, close, reserve
+from node.engine.crc16 cimport slot_of
+from node.engine.numbers cimport write_integer
+from node.engine.records cimport NOTED, STRING_BYTES_MAX
+from node.engine.request cimport BULK_FRAME_BYTES, prefetch_records
+from node.engine.table cimport hash_of
+from node.registry.command cimport BLOCKING, find_key_range
+from node.resp.request cimport COMPLETE, Parser, parse
+
+cdef enum:
+    PIPELINE_BYTES = 128  # this much input is taken to be a pipeline
+    DIRECT_BYTES = 16384  # replies of this size are sent at once if they may be, instead of copied
+    UNCHECKED_BYTES_MAX = 4 << 20  # of lent values: what the socket does not accept is copied, and needs memory
+
+
+@cython.auto_pickle(False)
+cdef class Call(Request):
+    def __dealloc__(self):
+        close(&self._keys)
+
+    # The request
+
+    cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1:
+        """Parses the client's next request, with the results of `parse`. `data` is the rest of its input."""
+        cdef Parser* parser = &self.client.parser
+        cdef int status
+        if self._next == self._prefetched and size >= PIPELINE_BYTES and not parser.scanned:
+            self._prefetch(commands, data, size)
+        status = parse(parser, self, data, size)
+        if status != COMPLETE:
+            return status
+        self.encoded, self.request_bytes = data if parser.is_canonical else NULL, parser.length
+        if self._next < self._prefetched:
+            if self._next_slots[self._next] != NO_SLOT:
+                self.remember_key(self._prefetched_arg, self._next_slots[self._next], self._next_hashes[self._next])
+            self._next += 1
+        return COMPLETE
+
+    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1:
+        """Prefetches a key of each of the next requests. They probably have it where the first one has."""
+        cdef Parser parser = self.client.parser
+        cdef PyObject* command
+        cdef size_t at = 0
+        cdef int count = 0, arg = 1
+        parser.is_peeking = True
+        while count < PREFETCHED_MAX and at < size and parse(&parser, self, data + at, size - at) == COMPLETE:
+            if not at and self.argc:
+                command = commands.find(self.argv[0], self.sizes[0])
+                arg = 1 if command == NULL else (<Command> command).first_key
+            self._next_slots[count] = NO_SLOT
+            if arg < self.argc and (self.sizes[arg] < 1024 or count):
+                self._next_slots[count] = slot_of(self.argv[arg], self.sizes[arg])
+                self._next_hashes[count] = hash_of(self.argv[arg], self.sizes[arg])
+            at += parser.length
+            count += 1
+        self.error.size = 0  # an invalid request is found again when it is its turn
+        self._prefetched_arg, self._prefetched, self._next = arg, count, 0
+        if count > 1:
+            prefetch_records(self.client.db.slots, self._next_slots, self._next_hashes, count)
+            if self.client.host is not None:
+                self.client.host.stats.prefetched(count)
+        return 0
+
+    cdef int use_args(self, list arguments) except -1:
+        """Makes a list of `bytes` the request."""
+        self.encoded, self.request_bytes = NULL, 0
+        return self.set_args(arguments)
+
+    cdef int prepare(self, Command command) except -1:
+        """Makes the request one of `command`, in the client's current context."""
+        cdef Client client = self.client
+        self.command, self.db, self.rights, self.in_unit = command, client.db, client.rights, client.in_unit
+        self.now_ms, self.version, self.from_primary = client.now_ms, client.reply_version, client.from_primary
+        self.can_wait = command.flags & BLOCKING != 0
+        self.tries_again, self.key_count, self.queued_bytes = False, NOT_LOCATED, 0
+        self.noted = NOTED if self.db.uses.observed else 0
+        self.follow(client.changes)
+        return 0
+
+    cdef int locate_keys(self) except -1:
+        """Finds the keys and their slot. A malformed request has none: its handler reports what is wrong."""
+        cdef Command command
+        cdef int number, first, last
+        if self.key_count != NOT_LOCATED:
+            return 0
+        command = self.command
+        self.key_count, self._keys.size, self.slot, self.is_cross_slot = 0, 0, NO_SLOT, False
+        if command.range_count < 0:
+            try:
+                for first, _ in command.keys_of(self.arguments()):
+                    self._add_key(first)
+            except ValueError:
+                return 0
+        for number in range(command.range_count):
+            if not find_key_range(&command.ranges[number], self, &first, &last):
+                self.key_count, self.slot, self.is_cross_slot = 0, NO_SLOT, False
+                break
+            while first <= last:
+                self._add_key(first)
+                first += command.ranges[number].step
+        return 0
+
+    cdef void _add_key(self, int arg) noexcept:
+        cdef int slot = self.locate(arg).slot
+        (<int*> reserve(&self._keys, sizeof(int)))[0] = arg
+        self._keys.size += sizeof(int)
+        self.key_count += 1
+        if self.slot == NO_SLOT:
+            self.slot = slot
+        self.is_cross_slot |= slot != self.slot
+
+    cdef size_t size_on_wire(self) noexcept:
+        cdef char[20] digits
+        cdef int arg
+        if not self.request_bytes:
+            self.request_bytes = 3 + write_integer(digits, self.argc)
+            for arg in range(self.argc):
+                self.request_bytes += 5 + write_integer(digits, self.sizes[arg]) + self.sizes[arg]
+        return self.request_bytes
+
+    cdef void encode(self, Buffer* into) noexcept:
+        """Appends the request in canonical form."""
+        if self.encoded != NULL:
+            append(into, self.encoded, self.request_bytes)
+        else:
+            encode_args(into, self.argv, self.sizes, self.argc)
+
+    # The reply
+
+    cdef int fail(self, bytes error) except -1:
+        """Like `reply_error`, for any text."""
+        self.error.size = 0
+        append(&self.error, PyBytes_AS_STRING(error), PyBytes_GET_SIZE(error))
+        return 0
+
+    cdef int reply_bytes(self, bytes reply) except -1:
+        return self.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
+
+    cdef int reply_bulk(self, const char* data, size_t size) noexcept nogil:
+        """References a long value instead of copying it, if `may_lend` says that it stays where it is.
+
+        A value stored inside its record is copied: the record may move when an access is recorded.
+        """
+        if size <= STRING_BYTES_MAX or not self.may_lend or self.lent_count == LENT_MAX:
+            return Request.reply_bulk(self, data, size)
+        if self.lent_bytes + size > UNCHECKED_BYTES_MAX and not self._may_grow(self.lent_bytes + size):
+            self.is_cut = True
+            return 0
+        self.reply_length(c"$", size)
+        self._lent[self.lent_count] = Lent(self.out_bytes, data, size)
+        self.lent_count += 1
+        self.lent_bytes += size
+        return self.reply(b"\r\n", 2)
+
+    cdef void drop_reply(self, size_t start) noexcept nogil:
+        while self.lent_count and self._lent[self.lent_count - 1].at > start:
+            self.lent_count -= 1
+            self.lent_bytes -= self._lent[self.lent_count].size
+        Request.drop_reply(self, start)
+
+    cdef bint _may_grow(self, size_t size) noexcept nogil:
+        """The output limit of a transaction or script applies to its whole reply, when that is queued."""
+        with gil:
+            if not self.client.in_unit and not self.client.may_queue(size):
+                return False
+        return Request._may_grow(self, size)
+
+    cdef bytes take_reply(self):
+        reply = PyBytes_FromStringAndSize(self.out, self.out_bytes)
+        self.forget_reply()
+        return reply
+
+    cdef int commit(self, bint may_send) except -1:
+        """Gives the replies to the client. `may_send`: no change has to be written or replicated before them."""
+        cdef iovec[2 * LENT_MAX + 1] parts
+        cdef Client client = self.client
+        cdef size_t start = 0, sent = 0
+        cdef int number, count = 2 * self.lent_count + 1
+        if not self.out_bytes:
+            return 0
+        for number in range(self.lent_count):
+            parts[2 * number] = iovec(self.out + start, self._lent[number].at - start)
+            parts[2 * number + 1] = iovec(<void*> self._lent[number].start, self._lent[number].size)
+            start = self._lent[number].at
+        parts[count - 1] = iovec(self.out + start, self.out_bytes - start)
+        if may_send and self.reply_end() >= DIRECT_BYTES and client.is_connected:
+            sent = client.host.send_at_once(client, parts, count, False)
+        for number in range(count):
+            if sent < parts[number].iov_len:
+                client.write(<char*> parts[number].iov_base + sent, parts[number].iov_len - sent)
+            sent -= min(sent, parts[number].iov_len)
+        self.lent_count = self.lent_bytes = 0
+        self.forget_reply()
+        return 0
+
+
+cdef ServerHandler server_handler(Serve run):
+    """For `node.registry.spec.compiled`."""
+    cdef ServerHandler handler = ServerHandler()
+    handler.run = <void*> run
+    return handler
+
+
+cdef void encode_args(Buffer* into, const char** argv, const size_t* sizes, int argc) noexcept nogil:
+    cdef int arg
+    append_length(into, c"*", argc)
+    for arg in range(argc):
+        append_bulk(into, argv[arg], sizes[arg])
+
+
+cdef void append_length(Buffer* into, char kind, size_t length) noexcept nogil:
+    cdef char* out = reserve(into, BULK_FRAME_BYTES)
+    cdef int size = 1 + write_integer(out + 1, length)
+    out[0], out[size], out[size + 1] = kind, c"\r", c"\n"
+    into.size += size + 2
+
+
+cdef void append_bulk(Buffer* into, const char* data, size_t size) noexcept nogil:
+    append_length(into, c"$", size)
+    cdef char* out = reserve(into, size + 2)
+    memcpy(out, data, size)
+    out[size], out[size + 1] = c"\r", c"\n"
+    into.size += size + 2

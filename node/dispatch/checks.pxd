@@ -1,0 +1,25 @@
+"""See checks.pyx."""
+
+from node.base.state cimport ServerState
+from node.dispatch.call cimport Call
+
+cdef enum:
+    ADMITTED = 0
+    REJECTED = 1  # the call has its error
+    POSTPONED = 2  # the client is blocked, and the request runs again when it resumes
+
+
+cdef class Checks:
+    cdef ServerState state
+    cdef object deps, _script_flags
+    cdef bint is_clustered
+
+    cdef int admit(self, Call call) except -1
+    cdef int check_state(self, Call call, int flags) except -1
+    cdef bint is_permitted(self, Call call) except -1
+    cdef int flags_of(self, Call call) except -1
+    cdef int route(self, Call call, int slot, bint asking) except -1
+    cdef int _redirect(self, Call call, int flags) except -1
+    cdef bint _may_be_held(self, Call call) except -1
+    cdef int _postpone(self, Call call, block) except -1
+    cdef tuple _as_one(self, Call call)

@@ -1,0 +1,38 @@
+"""What the checks before a command ask of the node's services, when the answer is not a flag."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple, Protocol
+
+from node.client.blocks import Block
+from node.client.client import Client
+from node.client.registry import Clients
+from node.registry.command import Command
+
+Route = Callable[[Client, Command, list[bytes], int, list[bytes], bool], bytes | None]
+"""(client, command, argv, slot, keys, asking) → None if the slot is served here, else the error reply."""
+
+Hold = Callable[[Client, Command, list[bytes]], Block | None]
+"""A Block makes a request for a held slot wait and run again."""
+
+
+class Permissions(Protocol):
+    """The part of `node.acl.service.Acl` that is needed. Each refusal is the text of an error, or None."""
+
+    @property
+    def required(self) -> bool: ...
+    def refusal(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None: ...
+    def refusal_in_exec(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None: ...
+
+
+class CheckDeps(NamedTuple):
+    acl: Permissions
+    clients: Clients
+    script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
+    busy_text: Callable[[], bytes]
+    route: Route | None  # None outside a cluster
+    holds: Sequence[Hold]
+    primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
+    is_full: Callable[[], bool]  # asked while OUT_OF_MEMORY is set: whether that is still so
+    aof_error: Callable[[], str]

@@ -1,0 +1,27 @@
+from collections.abc import Callable
+
+from node.base.state import ServerState
+from node.client.client import Client
+from node.dispatch.blocking import Blocking
+from node.dispatch.invalidation import Invalidation
+from node.dispatch.notifications import Notifications
+from node.dispatch.propagation import PropagationLog
+from node.dispatch.watches import Watches
+from node.keyspace.changes import Changes, Watcher
+from node.keyspace.database import Database
+
+class Effects:
+    watchers: list[Watcher]
+    slot_watchers: list[Watcher]
+    on_failure: Callable[[Exception, Client | None], None]
+    def __init__(
+        self,
+        databases: list[Database],
+        changes: Changes,
+        state: ServerState,
+        log: PropagationLog,
+        watches: Watches,
+        blocking: Blocking,
+        invalidation: Invalidation,
+        notifications: Notifications,
+    ) -> None: ...

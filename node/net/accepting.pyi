@@ -1,0 +1,27 @@
+from collections.abc import Callable
+
+from node.client.client import Client
+from node.engine.rights import Rights
+from node.keyspace.changes import Changes
+from node.keyspace.database import Database
+from node.net.connections import Connections
+
+AT_MAX_CLIENTS: bytes
+PROTECTED: bytes
+
+def accept(
+    listener: int, only_address: bytes | None, most: int, accepted: Callable[[int, bytes, bytes], None]
+) -> None: ...
+
+class Admission:
+    max_clients: int
+    max_bulk_bytes: int
+    is_protected: bool
+    needs_login: bool
+    rights: Rights | None
+    def __init__(
+        self, loop: Connections, databases: list[Database], changes: Changes, served: bytearray
+    ) -> None: ...
+    def __call__(self, fd: int, address: bytes, local_address: bytes) -> None: ...
+    def refusal(self, address: bytes) -> bytes | None: ...
+    def connect(self, fd: int, socket: object, address: bytes, local_address: bytes) -> Client: ...

@@ -1,0 +1,106 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Accepts connections, and makes their clients. PHP and serverless applications connect for every request."""
+
+cimport cython
+from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
+from libc.stdint cimport int64_t
+from libc.string cimport strerror
+from posix.unistd cimport close
+
+from node.client.client cimport Client
+from node.client.output cimport iovec
+from node.engine.keyspace.changes cimport Changes
+from node.engine.rights cimport Rights
+from node.net.connections cimport Connections
+from node.net.system cimport ADDRESS_BYTES_MAX, accept_connection, has_connection, local_address_of, send_parts
+
+from node.client.locality import is_local
+
+AT_MAX_CLIENTS = b"-ERR max number of clients reached\r\n"
+PROTECTED = (
+    b"-DENIED Shoal is running in protected mode because protected mode is enabled and no password is set "
+    b"for the default user. In this mode connections are only accepted from the loopback interface. To "
+    b"connect from other hosts, set a password for the default user, or disable protected mode with "
+    b"'CONFIG SET protected-mode no' from a loopback connection (or --protected-mode no at the start) if the "
+    b"node cannot be reached from outside networks.\r\n"
+)
+
+
+def accept(int listener, bytes only_address, int most, accepted not None):
+    """Accepts up to `most` connections. Raises OSError.
+
+    `accepted` gets each non-blocking descriptor, with the peer's address and the local one. That is
+    `only_address`, unless the listener has several.
+    """
+    cdef char[ADDRESS_BYTES_MAX] peer, local
+    cdef int fd, count
+    for count in range(most):
+        if count and not has_connection(listener):
+            return
+        fd = accept_connection(listener, peer)
+        if fd < 0:
+            if errno == EAGAIN or errno == ECONNABORTED or errno == EINTR:
+                return
+            raise OSError(errno, strerror(errno).decode())
+        if only_address is None:
+            local_address_of(fd, local)
+        accepted(fd, <bytes> peer or only_address, only_address or <bytes> local)
+
+
+@cython.auto_pickle(False)
+cdef class Admission:
+    """Who may connect, and what a new client starts with. The server keeps the public attributes up to date.
+
+    `rights` are those of the default user, if it is restricted, and `needs_login` says whether it has a password.
+    """
+
+    cdef Connections _loop
+    cdef list _databases
+    cdef Changes _changes
+    cdef bytearray _served
+    cdef public Py_ssize_t max_clients
+    cdef public int64_t max_bulk_bytes
+    cdef public bint is_protected, needs_login
+    cdef public Rights rights
+
+    def __init__(self, Connections loop not None, list databases not None, Changes changes not None, bytearray served not None):
+        self._loop, self._databases, self._changes, self._served = loop, databases, changes, served
+
+    def __call__(self, int fd, bytes address not None, bytes local_address not None):
+        """Takes over a descriptor that was just accepted."""
+        cdef bytes refusal = self.refusal(address)
+        cdef iovec part
+        if refusal is None:
+            self.connect(fd, None, address, local_address)
+            return
+        part = iovec(<char*> refusal, len(refusal))
+        send_parts(fd, &part, 1, False)
+        close(fd)
+
+    cpdef bytes refusal(self, bytes address):
+        """The error for a client that may not connect, which is counted; None if it may."""
+        cdef bytes error = None
+        if len(self._loop.dispatcher.clients.by_id) >= self.max_clients:
+            error = AT_MAX_CLIENTS
+        elif self.is_protected and not address.startswith(b"127.") and not is_local(address):
+            error = PROTECTED
+        self._loop.stats.connections_rejected += error is not None
+        return error
+
+    cpdef Client connect(self, int fd, socket, bytes address, bytes local_address):
+        """Makes the client of a connection: see `Connections.attach`."""
+        cdef Client client = Client(next(self._loop.dispatcher.clients.next_ids), self._databases, self._changes, self._served)
+        client.address, client.local_address, client.rights = address, local_address, self.rights
+        client.parser.max_bulk_bytes = self.max_bulk_bytes
+        client.authenticated = client.parser.is_trusted = not self.needs_login
+        try:
+            self._loop.attach(client, fd, socket)
+        except OSError:
+            if socket is None:
+                close(fd)
+            raise
+        self._loop.dispatcher.clients.add(client)
+        self._loop.stats.connections_received += 1
+        if self._loop.logs_connections:
+            self._loop.server.accepted(client)
+        return client

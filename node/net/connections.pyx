@@ -1,0 +1,365 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Reads and writes the sockets of clients, and never waits. `node.net.turns` decides when.
+
+**Input** is read into one buffer that all clients share, and served from there. A client keeps only what is
+left over: an incomplete request, or the requests after one that blocked it. A long request is read straight
+into the client's own buffer, which grows in proportion to what has arrived. A blocked client is not read
+from, once it has sent anything; only a hang-up is noticed.
+
+**Output** is sent until the socket is full, and the rest when it is writable again.
+
+**With I/O threads** (io_threads.pyx), the socket of a client that only sends requests and reads replies may
+belong to a thread. It is taken back as soon as the client does anything else.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
+from libc.stdlib cimport free, malloc
+from libc.string cimport memcpy, memset, strerror
+from posix.unistd cimport close
+
+from node.client.client cimport READABLE, WRITABLE
+from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, gather_output, move_output
+from node.engine.buffer cimport Buffer, append, close as close_buffer
+from node.engine.memory cimport resized
+from node.net.system cimport (
+    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for, receive_bytes,
+    send_corked, send_parts,
+)
+from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
+
+cdef enum:
+    READ_BYTES = 65536
+    SHARED_BYTES = 1 << 20
+    LONG_READ_BYTES = 1 << 20  # at most, in one turn
+    MISSING_BYTES_MIN = 4096  # an argument that lacks so much is probably on its way: the socket is read again at once
+    PARTS_MAX = 16
+    PACED_BYTES = 65536
+
+
+@cython.auto_pickle(False)
+cdef class Connections(Host):
+    def __cinit__(self):
+        self.sources, self._from_threads = [], []
+        self._buffer = <char*> malloc(SHARED_BYTES + READ_BYTES)  # not counted as data
+        self.epoll = epoll_create1(EPOLL_CLOEXEC)
+        if self.epoll < 0 or self._buffer == NULL:
+            raise OSError(errno, strerror(errno).decode())
+
+    def __dealloc__(self):
+        free(self._buffer)
+        close(self.epoll)
+
+    # What is polled
+
+    cpdef add(self, int fd, source):
+        """Polls a descriptor for reading. A source that is not a client has the methods of `node.net.loop.Source`."""
+        if poll_for(self.epoll, EPOLL_CTL_ADD, fd, EPOLLIN):
+            raise OSError(errno, strerror(errno).decode())
+        while len(self.sources) <= fd:
+            self.sources.append(None)
+        self.sources[fd] = source
+
+    def modify(self, int fd, uint32_t events):
+        poll_for(self.epoll, EPOLL_CTL_MOD, fd, events)
+
+    cpdef remove(self, int fd):
+        poll_for(self.epoll, EPOLL_CTL_DEL, fd, 0)  # closing would not do it: a child process may hold the socket
+        self.sources[fd] = None
+
+    def source(self, int fd):
+        """What is polled on a descriptor, or None."""
+        return self.sources[fd] if 0 <= fd < len(self.sources) else None
+
+    cdef int attach(self, Client client, int fd, socket) except -1:
+        """Connects a client. `socket` is None, or an object that reads, writes and closes the descriptor, as for TLS."""
+        cdef SslHandle handle
+        if fd >= 0:
+            self.add(fd, client)
+        client.host, client.fd, client.socket, client.events, client.is_connected = self, fd, socket, READABLE, True
+        if socket is not None and hasattr(socket, "ssl"):
+            client.tls_owner = handle = SslHandle(socket.ssl)
+            client.tls = handle.ssl
+        return 0
+
+    cdef int watch(self, Client client, int events) except -1:
+        if events != client.events and client.is_connected:
+            client.events = events
+            if self.io_threads is not None and self.io_threads.holds(client.fd):
+                self.take_back(client, _polled(events))
+            else:
+                poll_for(self.epoll, EPOLL_CTL_MOD, client.fd, _polled(events))
+        return 0
+
+    cdef int disconnect(self, Client client, str reason) except -1:
+        client.is_connected, client.closing = False, True
+        if self.io_threads is not None and self.io_threads.holds(client.fd):
+            self.take_back(client, 0)
+        if client.fd >= 0:
+            self.remove(client.fd)
+        if client.socket is None:
+            close(client.fd)
+        else:
+            client.socket.close()
+        client.fd, client.has_encrypted = -1, False
+        client.on_sent = client.postponed = client.deferred = None
+        move_output(&client.output, NULL, client.output.size)
+        client.drop_held()
+        if not client.depth:
+            close_buffer(&client.input)
+        self.dispatcher.has_run_python |= client.has_state
+        self.dispatcher.clients.remove(client)
+        if self.logs_connections:
+            self.server.closed(client, reason)
+        return 0
+
+    # Input
+
+    cdef int read(self, Client client) except -1:
+        """Reads the socket and serves the complete requests."""
+        cdef Buffer* input = &client.input
+        cdef size_t missing, size, more
+        cdef ssize_t got
+        if client.blocked is not None or client.closing:  # few blocked clients send anything, so only they pay for this
+            return self.watch(client, client.events & WRITABLE)
+        if input.size <= READ_BYTES and not self._is_buffer_used:
+            return self._read_shared(client)
+        missing = client.parser.needed - min(client.parser.needed, input.size)
+        size = READ_BYTES + min(missing, <size_t> LONG_READ_BYTES)
+        if input.capacity < input.size + size:
+            more = min(missing, 3 * input.size + size) if missing > READ_BYTES else input.size + missing
+            input.capacity = input.size + READ_BYTES + more
+            input.start = <char*> resized(input.start, input.capacity)
+        got = self._receive(client, input.start + input.size, size)
+        if got > 0:
+            input.size += got
+            self.serve_input(client)
+        return 0
+
+    cdef int _read_shared(self, Client client) except -1:
+        cdef size_t at = 0, end = client.input.size
+        cdef ssize_t got = self._receive(client, self._buffer + end, READ_BYTES)
+        if got <= 0:
+            return 0
+        if end:
+            memcpy(self._buffer, client.input.start, end)
+            close_buffer(&client.input)
+        self._is_buffer_used = True
+        try:
+            while got > 0:
+                end += got
+                at += self.dispatcher.serve(client, self._buffer + at, end - at)
+                if at == end or client.closing or not end + MISSING_BYTES_MIN <= at + client.parser.needed <= SHARED_BYTES:
+                    break
+                got = self._receive(client, self._buffer + end, max(at + client.parser.needed - end, <size_t> READ_BYTES))
+        finally:
+            self._is_buffer_used = False
+        return self._keep(client, self._buffer + at, end - at)
+
+    cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2:
+        """Returns how many bytes it read. Closes the connection at its end, or after an error."""
+        cdef ssize_t got
+        cdef bint is_drained
+        cdef bytes received
+        if client.socket is None:
+            got = receive_bytes(client.fd, data, size)
+        elif client.tls != NULL:
+            got = receive_tls(client.tls, client.fd, data, size, &is_drained)
+        else:
+            try:
+                received = client.socket.recv(size - CAPACITY_BYTES_MIN)
+                got = PyBytes_GET_SIZE(received)
+                memcpy(data, PyBytes_AS_STRING(received), got)
+            except OSError as failed:
+                got = _fail_with(failed)
+        if got > 0:
+            self.stats.received(got)
+            client.last_seen_ms = self.clock.steady()
+        elif got == 0:
+            self.disconnect(client, "the client closed the connection")
+        elif errno != EAGAIN and errno != EINTR:
+            self.disconnect(client, strerror(errno).decode())
+        return got
+
+    cdef int received(self, Client client, const char* data, size_t size) except -1:
+        """Serves input that was read elsewhere."""
+        cdef size_t at
+        self.stats.received(size)
+        client.last_seen_ms = self.clock.steady()
+        if client.input.size:
+            append(&client.input, data, size)
+            return self.serve_input(client)
+        at = self.dispatcher.serve(client, data, size)
+        return self._keep(client, data + at, size - at)
+
+    cdef int serve_input(self, Client client) except -1:
+        """Serves what is in the client's own buffer."""
+        cdef size_t at = self.dispatcher.serve(client, client.input.start, client.input.size)
+        cdef Buffer served = client.input
+        if not at and client.is_connected:
+            return self._check_input(client)
+        memset(&client.input, 0, sizeof(Buffer))
+        try:
+            return self._keep(client, served.start + at, served.size - at)
+        finally:
+            close_buffer(&served)
+
+    cdef int _keep(self, Client client, const char* data, size_t size) except -1:
+        if not size or client.closing:
+            return 0
+        append(&client.input, data, size)
+        return self._check_input(client)
+
+    cdef int _check_input(self, Client client) except -1:
+        if client.input.size > self.query_limit_bytes and not client.moves_slots:
+            self.server.query_limit_exceeded(client)
+            self.disconnect(client, "the query buffer limit was exceeded")
+        return 0
+
+    # Output
+
+    cdef int flush(self, Client client) except -1:
+        """Sends what the socket accepts. All changes so far must have been written and replicated."""
+        cdef iovec[PARTS_MAX] parts
+        cdef int count
+        cdef ssize_t sent
+        client.is_scheduled = False
+        if client.held_writes.size and not client.depth:
+            client.release_held()
+        if not client.is_connected or (self.io_threads is not None and self._flush_by_thread(client)):
+            return 0
+        if client.output.size or client.has_encrypted:
+            count = gather_output(&client.output, parts, 1 if client.is_paced else PARTS_MAX)
+            if client.is_paced and count:
+                parts[0].iov_len = min(parts[0].iov_len, <size_t> PACED_BYTES)
+            sent = self._send(client, parts, count, False)
+            if sent < 0:
+                return self.disconnect(client, strerror(errno).decode())
+            move_output(&client.output, NULL, sent)
+        if client.output.size or client.has_encrypted:
+            self.watch(client, client.events | WRITABLE)
+            client.check_output_limit()
+        elif client.events != READABLE or client.on_sent is not None or client.soft_limit_since_ms or client.is_paced:
+            self._all_sent(client)
+        return 0
+
+    cdef ssize_t _send(self, Client client, iovec* parts, int count, bint with_next) except -2:
+        """Returns how many bytes are out of our hands, or -1 with errno if the connection is broken."""
+        cdef ssize_t sent = 0, more = 0
+        cdef size_t encrypted = 0
+        cdef int number
+        if client.socket is None:
+            sent = send_parts(client.fd, parts, count, with_next)
+        elif client.has_encrypted and not send_encrypted(client.tls, client.fd):
+            sent = -1
+        else:
+            client.has_encrypted = False
+            for number in range(count):
+                if client.tls != NULL:
+                    more = send_tls(client.tls, client.fd, <char*> parts[number].iov_base, parts[number].iov_len, &encrypted)
+                else:
+                    try:
+                        more = client.socket.send((<char*> parts[number].iov_base)[:parts[number].iov_len])
+                    except OSError as failed:
+                        more = _fail_with(failed)
+                sent = sent + more + encrypted if more >= 0 else sent or -1
+                client.has_encrypted = encrypted
+                if more != <ssize_t> parts[number].iov_len:
+                    break
+        if sent >= 0:
+            self.stats.sent(sent)
+        return 0 if sent < 0 and (errno == EAGAIN or errno == EINTR) else sent
+
+    cdef int _all_sent(self, Client client) except -1:
+        client.soft_limit_since_ms, client.is_paced = 0, False
+        if client.closing and not client.held_writes.size and not client.depth:
+            return self.disconnect(client, "closed after the last reply")
+        self.watch(client, client.events & READABLE)
+        if client.on_sent is not None and not client.held_writes.size:
+            callbacks, client.on_sent = client.on_sent, None
+            self.dispatcher.has_run_python = True
+            for callback in callbacks:
+                callback()
+        return 0
+
+    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0:
+        if client.output_bytes() or client.held_writes.size or client.socket is not None or self.io_threads is not None:
+            return 0
+        return max(self._send(client, parts, count, with_next), 0)  # the next flush finds the cause of an error
+
+    def uncork(self, Client client not None):
+        if client.socket is None:
+            send_corked(client.fd)
+
+    # I/O threads
+
+    cdef bint _flush_by_thread(self, Client client) except -1:
+        """Hands the output to a thread; False if the loop must send it."""
+        cdef IoThreads threads = self.io_threads
+        cdef iovec part
+        cdef bint is_held = threads.holds(client.fd)
+        if is_held:
+            # If nothing was handed in, the thread may still hold input.
+            if client.closing or (threads.has_handed_in(client.fd) and not (threads.is_active and _is_ordinary(client))):
+                self.take_back(client, _polled(client.events))
+                return False
+        elif not (client.output.size and threads.wants(client.fd, self.clock.steady()) and _is_ordinary(client)):
+            return False
+        self.stats.sent(client.output.size)
+        while gather_output(&client.output, &part, 1):
+            if is_held:
+                threads.answer(client.fd, <char*> part.iov_base, part.iov_len)
+            else:
+                threads.join(client.fd, client.tls, <char*> part.iov_base, part.iov_len)
+                is_held = True
+            move_output(&client.output, NULL, part.iov_len)
+        return True
+
+    cdef int answer_threads(self) except -1:
+        """Lets the threads read again from the clients just served, and dispatches all orders."""
+        cdef IoThreads threads = self.io_threads
+        cdef Client client
+        for client in self._from_threads:
+            if threads.holds(client.fd) and threads.has_handed_in(client.fd) and not client.depth:
+                if threads.is_active and _is_ordinary(client):
+                    threads.answer(client.fd, NULL, 0)
+                else:
+                    self.take_back(client, _polled(client.events))
+        self._from_threads.clear()
+        return threads.dispatch()
+
+    cdef int take_back(self, Client client, uint32_t events) except -1:
+        """Moves a socket from its thread to the loop, which polls it for `events`; 0: it is being closed."""
+        cdef bytes unsent
+        cdef size_t encrypted
+        cdef Output later = client.output
+        unsent, encrypted = self.io_threads.leave(client.fd, events, self.clock.steady())
+        if unsent and events:
+            memset(&client.output, 0, sizeof(Output))
+            append_output(&client.output, PyBytes_AS_STRING(unsent) + encrypted, len(unsent) - encrypted)
+            move_output(&later, &client.output, later.size)
+            client.has_encrypted = encrypted
+            self.watch(client, client.events | WRITABLE)
+        return 0
+
+
+cdef inline uint32_t _polled(int events) noexcept:
+    return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
+
+
+cdef bint _is_ordinary(Client client) noexcept:
+    """Whether a thread may have the socket: nothing is sent to the client but the replies to what it sends."""
+    return (
+        client.events == READABLE and client.blocked is None and client.postponed is None and not client.closing
+        and not (client.held_writes.size or client.has_encrypted or client.is_paced or client.input.size > READ_BYTES)
+        and not (client.is_replica or client.monitors or client.moves_slots or client.output.size > 8 * CHUNK_BYTES_MAX)
+        and client.on_sent is None and client.subscriptions is None and client.tracked is None and client.intercept is None
+        and (client.socket is None or client.tls != NULL)
+    )
+
+
+cdef ssize_t _fail_with(error) except -2:
+    """Makes the exception of a socket object look like the failure of a system call."""
+    (&errno)[0] = EAGAIN if isinstance(error, BlockingIOError) else error.errno or ECONNABORTED
+    return -1

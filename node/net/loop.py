@@ -1,0 +1,77 @@
+"""The event loop: one trio task that serves every client socket. `node.net.turns` has what it does.
+
+While clients are active, the task waits for them itself, in place of trio. When they fall silent, it parks:
+it waits for its epoll in trio like any task, so that the bus and the timers of a quiet node do not pay for
+it.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Protocol
+
+import trio
+
+from node.base.clock import Clock
+from node.net.idleness import Idleness
+from node.net.turns import Turns
+
+PARK_AFTER_S = 0.02
+
+
+class Source(Protocol):
+    """Anything other than a client whose descriptor the loop polls: a listener, a TLS handshake.
+
+    `readable` returns True if it left nothing for the end of the turn.
+    """
+
+    def readable(self) -> bool | None: ...
+    def writable(self) -> None: ...
+    def hung_up(self) -> None: ...
+
+
+class EventLoop(Turns):
+    def __init__(self, clock: Clock) -> None:
+        super().__init__(clock)
+        self._parked = trio.CancelScope()
+
+    def interrupt(self) -> None:
+        """Ends the parked wait, because a client needs a turn."""
+        self._parked.cancel()
+
+    async def run(self) -> None:
+        """The task; runs until cancelled."""
+        idleness, threads = Idleness(), self.io_threads
+        if threads is not None:
+            self.add(threads.begin(), threads)
+        await idleness.begin()
+        try:
+            while True:
+                await self._park()
+                if self.run_turns() and idleness.may_wait():
+                    await self._wait_for_trio(idleness)
+        finally:
+            idleness.end()
+            if threads is not None:
+                threads.end()
+
+    async def _park(self) -> None:
+        if not self.park(True):
+            await trio.lowlevel.checkpoint()
+            return
+        with trio.CancelScope() as self._parked:
+            await trio.lowlevel.wait_readable(self.fileno())
+        self.park(False)
+
+    async def _wait_for_trio(self, idleness: Idleness) -> None:
+        """Waits in place of trio for as long as clients keep coming."""
+        trio.lowlevel.notify_closing(self.fileno())  # two epolls cannot poll each other
+        self.poll_trio(idleness.descriptor)
+        try:
+            served_s = time.monotonic()
+            while idleness.may_wait() and time.monotonic() - served_s < PARK_AFTER_S:
+                await trio.lowlevel.checkpoint()
+                if self.run_turns(idleness):
+                    served_s = time.monotonic()
+        finally:
+            self.poll_trio(-1)

@@ -1,0 +1,71 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The backlog: the last bytes of the replication stream, for replicas that come back after a short absence.
+
+A ring buffer of at most `size_bytes`. It grows as it fills, and then overwrites its oldest bytes. Offsets
+count the bytes of the stream from 1, so the byte after offset n is at n + 1.
+
+Source: https://redis.io/docs/management/replication/, "How Redis replication works".
+"""
+
+cimport cython
+from libc.string cimport memcpy
+
+from node.engine.memory cimport free, resized
+
+
+@cython.auto_pickle(False)
+cdef class Backlog:
+    """Holds the bytes from offset `first` to offset `last` (`last` is `first - 1` when it is empty)."""
+
+    def __init__(self, int64_t size_bytes, int64_t offset):
+        """`offset` is the stream's current offset; the first byte appended is at `offset + 1`."""
+        self.size_bytes, self.last = size_bytes, offset
+
+    def __dealloc__(self):
+        free(self._ring)
+
+    def __len__(self):
+        return self._held
+
+    @property
+    def first(self):
+        return self.last - <int64_t> self._held + 1
+
+    cpdef append(self, bytes data):
+        cdef size_t portion, most = self.size_bytes, size = min(<size_t> len(data), most)
+        cdef const char* start = <const char*> data + len(data) - size
+        self.last += len(data)
+        if self._held + size > self._capacity and self._capacity < most:
+            self._capacity = min(self._held + size + self._held // 8, most)
+            self._ring = <char*> resized(self._ring, self._capacity)
+        while size:
+            if self._held < most:
+                portion = min(size, most - self._held)
+                memcpy(self._ring + self._held, start, portion)
+                self._held += portion
+            else:
+                portion = min(size, most - self._at)
+                memcpy(self._ring + self._at, start, portion)
+                self._at = (self._at + portion) % most
+            start += portion
+            size -= portion
+
+    def since(self, offset):
+        """The bytes from `offset` on (empty if `offset` is `last + 1`); None if they are not held."""
+        cdef size_t start
+        if not self.first <= offset <= self.last + 1:
+            return None
+        if offset > self.last:
+            return b""
+        start = self._at + offset - self.first
+        if start >= self._held:
+            return self._ring[start - self._held:self._at]
+        return self._ring[start:self._held] + self._ring[:self._at]
+
+    def resize(self, int64_t size_bytes):
+        """Keeps as many of the latest bytes as the new size allows."""
+        held = self.since(self.first)
+        free(self._ring)
+        self._ring, self._held, self._capacity, self._at, self.size_bytes = NULL, 0, 0, 0, size_bytes
+        self.last -= len(held)
+        self.append(held)

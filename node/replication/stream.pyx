@@ -1,0 +1,135 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The replication stream of a node: its replication id, its offset, and the bytes waiting to be sent.
+
+A *replication id* names a history of changes, an *offset* a point in it: two nodes at one id and one offset
+hold the same data. A primary produces the stream (`feed`); a replica relays its primary's, byte for byte
+(`relay`), so its own replicas count the same offsets. When a replica is promoted, its history branches off
+and gets a new id. The old id stays valid as the second id, up to the offset of the branch, so that sibling
+replicas can continue without a full sync.
+
+The bytes fed in one turn of the loop are buffered and taken together (`take`), for the backlog and the
+replicas. Without a backlog nothing is counted, since no replica could ask for it.
+
+Source: https://redis.io/docs/management/replication/, "Replication ID explained".
+"""
+
+cimport cython
+
+import secrets
+
+from node.keyspace.changes import ENCODED_MULTI
+from node.keyspace.older import encoded_for_older
+from node.resp.encode import command
+
+NO_REPLID = b"0" * 40
+
+
+def new_replid():
+    """40 random hexadecimal digits."""
+    return secrets.token_hex(20).encode()
+
+
+@cython.auto_pickle(False)
+cdef class Stream:
+    """`offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like
+    may follow it). `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that
+    the data includes part of a transaction after `offset`, so no partial resync can start here.
+    `is_produced`: this node feeds it. `is_for_older`: a replica is an older server, see node.keyspace.older.
+    """
+
+    def __init__(self):
+        self.replid, self.replid2, self.second_offset = new_replid(), NO_REPLID, -1
+        self._selected, self._pending = -1, []
+
+    def get_offset(self):
+        return self.offset
+
+    def feed(self, int db_index, bytes data not None):
+        """A sink of the propagation log."""
+        if self.is_for_older:
+            data = encoded_for_older(data)
+        if db_index != self._selected:
+            if data.startswith(ENCODED_MULTI):
+                self.relay(ENCODED_MULTI)
+                data = data.removeprefix(ENCODED_MULTI)
+            self._selected = db_index
+            self.feed_bare([b"SELECT", b"%d" % db_index])
+        self.relay(data)
+        self.data_offset = self.offset
+
+    def feed_bare(self, argv):
+        """Feeds a command that belongs to no database."""
+        self.relay(command(argv))
+
+    cpdef relay(self, bytes data):
+        """Appends raw bytes to the stream."""
+        self._pending.append(data)
+        self.offset += len(data)
+
+    @property
+    def selected_db(self):
+        """The database that the next command applies to if no SELECT precedes it."""
+        return max(self._selected, 0)
+
+    cpdef bytes take(self):
+        """Returns the bytes fed since the last call, and appends them to the backlog."""
+        if not self._pending:
+            return b""
+        data = self._pending[0] if len(self._pending) == 1 else b"".join(self._pending)
+        self._pending.clear()
+        if self.backlog is not None:
+            self.backlog.append(data)
+        return data
+
+    def select_again(self):
+        """Forces a SELECT before the next command: a replica that starts here has no selected database."""
+        self._selected = -1
+
+    def open_backlog(self, size_bytes):
+        """Starts counting the stream and keeping it in a backlog."""
+        assert not self._pending, "to be taken first"
+        self.backlog = Backlog(size_bytes, self.offset)
+        self.select_again()
+
+    def close_backlog(self):
+        """Ends the history: later changes are not counted, so no replica may continue from here."""
+        self.backlog = None
+        self.is_for_older = False
+        self._pending.clear()
+        self.begin_history()
+
+    def begin_history(self):
+        """A new id, and no second one."""
+        self.replid = new_replid()
+        self.replid2 = NO_REPLID
+        self.second_offset = -1
+        self.is_torn = False
+
+    def branch(self):
+        """On promotion: starts a new replication history. The old id stays valid up to this offset."""
+        if self.is_torn:
+            self.begin_history()
+        else:
+            self.rename(new_replid())
+        self.select_again()
+        self.data_offset = self.offset
+
+    def rename(self, replid):
+        """Continues the history under a new id; the old id stays valid up to this offset."""
+        self.replid2 = self.replid
+        self.second_offset = self.offset + 1
+        self.replid = replid
+
+    def adopt(self, replid, offset, backlog_bytes):
+        """After a full sync: takes on the primary's history, from `offset` on."""
+        self._pending.clear()
+        self.replid = replid
+        self.replid2 = NO_REPLID
+        self.second_offset = -1
+        self.is_torn = False
+        self.offset = self.data_offset = offset
+        self.open_backlog(backlog_bytes)
+
+    def names(self, replid, offset):
+        """Whether `replid` identifies our history up to the byte before `offset`."""
+        return replid == self.replid or (replid == self.replid2 and offset <= self.second_offset)

@@ -1,0 +1,16 @@
+"""See evaluation.pyx."""
+
+from node.dispatch.call cimport Call
+from node.scripting.runs cimport ScriptCalls
+
+
+cdef class Evaluation:
+    cdef readonly ScriptCalls runs
+    cdef readonly object scripts
+    cdef public object loaded
+    cdef public set debugged
+    cdef dict _by_text, _by_name
+
+    cdef int eval(self, Call call, bint by_name, bint read_only) except -1
+    cdef int fcall(self, Call call, bint read_only) except -1
+    cdef int _perform(self, Call call, bytes name, flags, int library, interpreter, int key_count, bint read_only) except -1

@@ -1,0 +1,130 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""EVAL, FCALL and their variants: finds the script, runs it in Lua, and writes its reply.
+
+This is the part of `node.scripting.service.Scripting` that every run passes. Compiling a script is left to it.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from node.client.modes cimport NO_SLOT
+from node.dispatch.dispatcher cimport Dispatcher
+from node.engine.numbers cimport parse_integer
+from node.registry.command cimport DENYOOM, MAY_REPLICATE, READONLY, STALE, WRITE
+from node.scripting.lua.bridge cimport NO_LIBRARY, Bridge, Job
+from node.scripting.runs cimport ALLOW_OOM, ALLOW_STALE, NO_WRITES, Run
+
+from node.base.errors import CommandError
+from node.scripting.script_flags import shebang
+
+NO_MEMORY = b"ERR There is not enough memory in Lua for this script"
+
+cdef enum:
+    COLLECT_BYTES = 32 << 20  # an interpreter that holds more after a script collects its garbage
+
+
+@cython.auto_pickle(False)
+cdef class Evaluation:
+    """`loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger."""
+
+    def __init__(self, ScriptCalls runs not None, scripts):
+        self.runs, self.scripts, self._by_text, self._by_name = runs, scripts, scripts.by_text, scripts.by_name
+
+    cdef int eval(self, Call call, bint by_name, bint read_only) except -1:
+        cdef int key_count = _key_count(call, b"ERR value is not an integer or out of range")
+        cdef bytes given = call.argv[1][:call.sizes[1]]
+        if self.debugged and call.client.id in self.debugged:
+            if by_name:
+                return call.reply_error(b"ERR Please use EVAL instead of EVALSHA for debugging")
+            (<Dispatcher> call.dispatcher).log.drain()
+            (<Dispatcher> call.dispatcher).has_run_python = True
+            call.locate_keys()
+            call.client.slot = max(call.slot, 0)
+            return call.reply_bytes(self.debugger.begin(call.client, call.arguments(), key_count, read_only))
+        script = (self._by_name if by_name else self._by_text).get(given)
+        if script is None or script.interpreter.broken:
+            script = self.compile(given, by_name)
+        self._perform(call, script.name, script.flags, NO_LIBRARY, script.interpreter, key_count, read_only)
+        if not script.is_kept and script is not self.scripts.last:
+            self.scripts.used(script)
+        return 0
+
+    cdef int fcall(self, Call call, bint read_only) except -1:
+        libraries = self.libraries if self.loaded is None or self.loaded.interpreter.broken else self.loaded
+        function = libraries.functions.get(call.argv[1][:call.sizes[1]].lower())
+        if function is None:
+            return call.reply_error(b"ERR Function not found")
+        key_count = _key_count(call, b"ERR Bad number of keys provided")
+        return self._perform(call, function.name, function.flags, function.library.number, libraries.interpreter, key_count, read_only)
+
+    cdef int _perform(self, Call call, bytes name, flags, int library, interpreter, int key_count, bint read_only) except -1:
+        cdef Run run = Run.__new__(Run, call.client, None, name, flags, library != NO_LIBRARY)
+        cdef Bridge bridge = interpreter.bridge
+        cdef size_t start = call.out_bytes
+        cdef Job job
+        cdef int arg
+        cdef bint is_done
+        run.caller, run.slot = call, call.locate(3).slot if key_count else NO_SLOT
+        self.runs.check(run, read_only)
+        job.name, job.name_bytes, job.library, job.key_count = name, len(name), library, key_count
+        job.count, job.argv, job.sizes, job.args_bytes = call.argc - 3, &call.argv[3], &call.sizes[3], 0
+        for arg in range(3, call.argc):
+            job.args_bytes += call.sizes[arg]
+        if not bridge.fits(3 * job.args_bytes):
+            return call.fail(NO_MEMORY)
+        self.runs.begin(run)
+        try:
+            is_done = bridge.perform(&job, call)
+        finally:
+            self.runs.finish(run)
+        if not is_done:
+            interpreter.broken = True
+        if bridge.failure is not None:
+            interpreter.raise_kept()
+        if not is_done:
+            return call.fail(NO_MEMORY)
+        if bridge.heap.used_bytes > COLLECT_BYTES:
+            interpreter.collect()
+        if call.out[start] == c"-" and not job.is_counted:
+            (<Dispatcher> call.dispatcher).stats.count_error(call.out + start + 1, call.out_bytes - start - 3)
+        return 0
+
+    def flags_of(self, Call call not None):
+        """The flags of a request that runs a script.
+
+        Those that the script declares replace the command's for writing, memory and stale data. A script without
+        flags may or may not write: a node that serves only reads admits it, and refuses its writes one by one.
+        """
+        cdef int flags = call.command.flags
+        cdef bytes given = call.argv[1][:call.sizes[1]]
+        if call.command.name.startswith(b"FCALL"):
+            script = None if self.loaded is None else self.loaded.functions.get(given.lower())
+        elif call.command.name.startswith(b"EVALSHA"):
+            script = self._by_name.get(given) or self._by_name.get(given.lower())
+        elif (script := self._by_text.get(given)) is None:
+            try:
+                return _with_declared(flags, shebang(given)[0])
+            except CommandError:
+                script = None  # the handler reports it
+        return _with_declared(flags, None if script is None else script.flags)
+
+
+cdef int _with_declared(int flags, script_flags) except -1:
+    cdef int declared
+    if script_flags is None:
+        return flags | READONLY
+    declared = script_flags
+    flags &= ~(WRITE | MAY_REPLICATE | DENYOOM | STALE)
+    flags |= (0 if declared & (ALLOW_OOM | NO_WRITES) else DENYOOM) | (STALE if declared & ALLOW_STALE else 0)
+    return flags | (READONLY if declared & NO_WRITES else WRITE)
+
+
+cdef int _key_count(Call call, bytes not_a_number) except -1:
+    cdef int64_t count
+    if not parse_integer(call.argv[2], call.sizes[2], &count):
+        raise CommandError(not_a_number)
+    if count > call.argc - 3:
+        raise CommandError(b"ERR Number of keys can't be greater than number of args")
+    if count < 0:
+        raise CommandError(b"ERR Number of keys can't be negative")
+    return <int> count

@@ -1,0 +1,159 @@
+"""What a running script asks of the node besides commands, and what happens when it runs for long.
+
+A script that runs for longer than busy-reply-threshold is *slow*. From then on `tick` periodically serves
+other clients, which get BUSY for any command without ALLOW_BUSY. SCRIPT KILL marks the run, and `tick` then
+makes Lua raise an error. A run that has written cannot be killed, since half of its writes would remain. Only
+SHUTDOWN NOSAVE ends it, and then its writes are not propagated. A termination signal waits for a script that
+has written, and aborts one that has not. (redis-server waits for both, so only SIGKILL ends a script that
+loops.)
+
+The cluster bus is served during any run, slow or not. Otherwise peers would mark a busy node as failed.
+
+Source: https://redis.io/docs/interact/programmability/, "Maximum execution time"
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from node.base.errors import CommandError
+from node.base.state import ServerState, StateFlag
+from node.client.client import Client
+from node.config.config import Config
+from node.config.table import BUSY_REPLY_THRESHOLD
+from node.dispatch.propagation import PropagationLog
+from node.observe.log import Log
+from node.registry.command import Command
+from node.registry.registry import Table
+from node.resp.encode import RESP2, RESP3
+from node.scripting.runs import ENDED, Run, ScriptCalls
+
+LOAD_TIMEOUT_S = 0.5
+_LOOK_NS = 5_000_000  # between two checks for other clients' requests
+_PEERS_FROM_NS = 50_000_000
+_PEERS_LOOK_NS = 20_000_000
+_KILLED = b"ERR Script killed by user with SCRIPT KILL..."
+_LEFT = b"ERR The script was stopped before it wrote anything, because the server was asked to shut down"
+
+
+@dataclass
+class ScriptDeps:
+    """What scripts need from the rest of the node."""
+
+    table: Table
+    propagation: PropagationLog
+    serve_others: Callable[[], None]  # serves the other clients that are ready
+    hear_peers: Callable[[], None]  # serves the cluster bus
+    is_ending: Callable[[], bool]  # whether a client has requested an immediate shutdown
+    is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
+    forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
+    may_run: Callable[[Client, Command, list[bytes]], bool]  # whether the client's user may run it
+    is_full: Callable[[], bool]  # checked while OUT_OF_MEMORY is set: whether memory really is full
+
+
+class Runs(ScriptCalls):
+    """One per node; the object that Lua calls (`node.scripting.interpreter.Surroundings`)."""
+
+    def __init__(self, config: Config, log: Log, server_state: ServerState) -> None:
+        super().__init__(server_state)
+        self._config = config
+        self._log = log
+        self._server_state = server_state
+        self._load_until_s = 0.0
+
+    @contextmanager
+    def loading(self, obeys: bool) -> Iterator[None]:
+        """Wraps loading a library. Loading is limited to `LOAD_TIMEOUT_S` unless a primary sent it."""
+        self._load_until_s = float("inf") if obeys else time.monotonic() + LOAD_TIMEOUT_S
+        yield
+
+    # What Lua calls
+
+    def tick(self) -> bytes | None:
+        run = self.current
+        if run is None:
+            return b"ERR FUNCTION LOAD timeout" if time.monotonic() > self._load_until_s else None
+        now_ns = time.monotonic_ns()
+        if run.end is not None or now_ns < run.next_look_ns:
+            return run.end
+        if now_ns > max(run.next_peers_ns, run.started_ns + _PEERS_FROM_NS):
+            self.deps.propagation.drain()
+            self.deps.hear_peers()
+            run.next_peers_ns = now_ns + _PEERS_LOOK_NS
+        run.next_look_ns = now_ns + _LOOK_NS
+        if not run.is_slow:
+            threshold_ms = self._config[BUSY_REPLY_THRESHOLD]
+            if not threshold_ms or run.duration_ms < threshold_ms:
+                return None
+            run.is_slow = True
+            self._server_state.set(StateFlag.BUSY, True)
+            self._log.warning(
+                f"Slow script detected: still in execution after {run.duration_ms} milliseconds. You can try "
+                f"killing the script using the {_kill_command(run)} command. Script name is: "
+                f"{run.name.decode('utf-8', 'backslashreplace')}."
+            )
+        self.deps.serve_others()
+        if self.deps.is_ending():
+            run.end = ENDED
+        elif self.deps.is_signalled() and not run.wrote and not run.client.from_primary:
+            run.end = run.end or _LEFT
+        return run.end
+
+    def slow_run_ended(self) -> None:
+        self._server_state.set(StateFlag.BUSY, False)
+
+    def log(self, level: int, text: bytes) -> None:
+        say = (self._log.debug, self._log.verbose, self._log.notice, self._log.warning)[level]
+        say(text.decode("utf-8", "backslashreplace"))
+
+    def may_call(self, argv: list[bytes]) -> bool | None:
+        assert self.current is not None
+        command = self.deps.table.resolve(argv)
+        if command is None or not command.arity_fits(len(argv)):
+            return None
+        return self.deps.may_run(self.current.client, command, argv)
+
+    def set_repl(self, flags: int) -> None:
+        self.deps.propagation.targets = flags
+
+    def set_resp(self, version: int) -> None:
+        assert self.current is not None
+        self.current.client.reply = RESP3 if version == 3 else RESP2
+
+    # Other clients
+
+    def kill(self, wants_function: bool) -> None:
+        """SCRIPT KILL, FUNCTION KILL. Raises CommandError."""
+        run = self.current
+        if run is None:
+            raise CommandError(b"NOTBUSY No scripts in execution right now.")
+        if run.client.from_primary:
+            raise CommandError(
+                b"UNKILLABLE The busy script was sent by a master instance in the context of replication "
+                b"and cannot be killed."
+            )
+        if run.wrote:
+            raise CommandError(
+                b"UNKILLABLE Sorry the script already executed write commands against the dataset. You can "
+                b"either wait the script termination or kill the server in a hard way using the SHUTDOWN "
+                b"NOSAVE command."
+            )
+        if run.is_function != wants_function:
+            raise CommandError(self.busy_text())
+        self._log.notice(f"Lua script killed by user with {_kill_command(run)}.")
+        run.end = _KILLED
+
+    def busy_text(self) -> bytes:
+        """The BUSY error for other clients."""
+        assert self.current is not None
+        return (
+            b"BUSY Redis is busy running a script. You can only call %b or SHUTDOWN NOSAVE."
+            % _kill_command(self.current).encode()
+        )
+
+
+def _kill_command(run: Run) -> str:
+    return "FUNCTION KILL" if run.is_function else "SCRIPT KILL"

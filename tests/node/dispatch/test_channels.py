@@ -1,0 +1,86 @@
+"""PUBLISH and SPUBLISH: what publishers and subscribers get, and how publishers share a turn."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import pytest
+
+from node.dispatch import pubsub
+from node.resp.encode import command
+
+_CHANNELS = [b"a", b"b", b"ab", b"c"]
+
+
+def _request(rng: random.Random) -> list[bytes]:
+    channel = rng.choice(_CHANNELS)
+    return rng.choice(
+        [
+            [b"PUBLISH", channel, b"m%d" % rng.randrange(99)],
+            [b"publish", channel, b"x" * rng.choice([0, 20_000])],
+            [b"SPUBLISH", channel, b"s"],
+            [b"SET", channel, b"v"],
+            [b"PUBLISH", channel],
+        ]
+    )
+
+
+def _subscription(rng: random.Random) -> list[bytes]:
+    kind = rng.choice(
+        [b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE"]
+    )
+    return [kind, rng.choice([b"a*", b"*b", b"?", *_CHANNELS])]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_pipelining_changes_nothing(new_peer: Any, seed: int) -> None:
+    rng = random.Random(seed)
+    peers = [new_peer(), new_peer()]
+    pipelined, one_by_one = sides = [[peer.another() for _ in range(6)] for peer in peers]
+    for side in sides:
+        for client in side[::2]:
+            client.exchange([command([b"HELLO", b"3"])])
+    for _ in range(60):
+        number = rng.randrange(6)
+        requests = [command(rng.choice([_subscription, _request])(rng)) for _ in range(rng.choice([1, 5]))]
+        pipelined[number].send(b"".join(requests))
+        for request in requests:
+            one_by_one[number].send(request)
+        assert [each.received() for each in pipelined] == [each.received() for each in one_by_one], requests
+    for name in ("commands_processed", "output_bytes", "error_replies"):
+        assert getattr(peers[0].node.stats, name) == getattr(peers[1].node.stats, name), name
+
+
+def test_a_message_reaches_only_the_subscribers_of_its_channel(new_peer: Any) -> None:
+    peer = new_peer()
+    client = peer.another()
+    client.exchange([command([b"SUBSCRIBE", b"c"])])
+    requests = [[b"PUBLISH", b"c", b"m"], [b"PUBLISH", b"d", b"m"], [b"SPUBLISH", b"c", b"m"]]
+    assert peer.exchange([b"".join(map(command, requests))]) == b":1\r\n:0\r\n:0\r\n"
+    assert client.received() == b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n"
+
+
+def test_who_publishes_to_very_many_goes_on_in_the_next_turn(new_peer: Any) -> None:
+    peer = new_peer()
+    client = peer.another()
+    client.exchange([command([b"SUBSCRIBE", b"c"])])
+    peer.exchange([command([b"PUBLISH", b"c", b"m"])])
+    peer.node.pubsub.queued = pubsub.TURN_MESSAGES - 5
+    replies = peer.exchange([command([b"PUBLISH", b"c", b"m"]) * 9])
+    assert replies == b":1\r\n" * 5
+    assert peer.client.blocked is not None
+    peer.node.timers.run_due(peer.node.clock.now_ms)
+    peer.node.loop.settle()
+    assert peer.exchange([command([b"PUBLISH", b"d", b"m"])]) == b":1\r\n" * 4 + b":0\r\n"
+
+
+def test_messages_of_earlier_turns_hold_nobody_back(new_peer: Any) -> None:
+    peer = new_peer()
+    client = peer.another()
+    client.exchange([command([b"SUBSCRIBE", b"c"])])
+    peer.exchange([command([b"PUBLISH", b"c", b"m"])])
+    peer.node.pubsub.queued = pubsub.TURN_MESSAGES - 5
+    peer.node.clock.now_ms += 1
+    assert peer.exchange([command([b"PUBLISH", b"c", b"m"]) * 9]) == b":1\r\n" * 9
+    assert peer.node.pubsub.queued == 9

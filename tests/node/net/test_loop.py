@@ -1,0 +1,144 @@
+"""The event loop: how long a turn takes, and in which order sockets are served."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+
+import pytest
+import trio
+import trio.testing
+
+from node.app.node import Node
+from node.client.client import Client
+from node.net.loop import EventLoop
+
+SLICE_S = 0.002  # as in turns.pyx
+
+
+class Ready:
+    """A socket that is always ready to be read, and takes a whole slice to serve."""
+
+    def __init__(self, name: int, served: list[int], stack: ExitStack) -> None:
+        self.ours, theirs = (stack.enter_context(end) for end in socket.socketpair())
+        theirs.send(b"x")
+        self.name = name
+        self.served = served
+        self.then: Callable[[], None] = lambda: None
+
+    def readable(self) -> None:
+        self.served.append(self.name)
+        self.then()
+        time.sleep(SLICE_S)
+
+    def writable(self) -> None:
+        raise AssertionError("nothing is sent")
+
+    def hung_up(self) -> None:
+        raise AssertionError("nobody hangs up")
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def loop(node: Node) -> EventLoop:
+    return node.loop
+
+
+def test_a_turn_begins_no_further_socket_after_its_end_and_the_next_goes_on_there(
+    loop: EventLoop, stack: ExitStack
+) -> None:
+    """However many clients are busy, trio's other tasks get their time; nobody is served twice before all."""
+    served: list[int] = []
+    for name in range(5):
+        source = Ready(name, served, stack)
+        loop.add(source.ours.fileno(), source)
+    for count in range(1, 6):
+        assert loop.run_turns()
+        assert len(served) == count
+    assert sorted(served) == [0, 1, 2, 3, 4]
+    for _ in range(5):
+        assert loop.run_turns()
+    assert sorted(served) == sorted([0, 1, 2, 3, 4] * 2)
+
+
+def test_an_event_left_for_later_is_not_given_to_who_has_the_descriptor_now(
+    loop: EventLoop, stack: ExitStack
+) -> None:
+    served: list[int] = []
+    first, second = Ready(1, served, stack), Ready(2, served, stack)
+    for source in (first, second):
+        loop.add(source.ours.fileno(), source)
+    assert loop.run_turns()
+    late = second if served == [1] else first
+    descriptor = late.ours.fileno()
+    loop.remove(descriptor)
+    late.ours.close()
+    newcomer = Ready(3, served, stack)
+    assert newcomer.ours.fileno() == descriptor
+    newcomer.ours.recv(1)  # it has nothing to read
+    loop.add(descriptor, newcomer)
+    loop.run_turns()
+    assert 3 not in served
+
+
+class SlowSocket:
+    """Takes long to send; `sent` is shared, so it shows who sent when."""
+
+    def __init__(self, sent: list[bytes]) -> None:
+        self._sent = sent
+
+    def send(self, data: bytes) -> int:
+        self._sent.append(data)
+        time.sleep(0.0002)
+        return len(data)
+
+
+def _connect(node: Node, sent: list[bytes]) -> Client:
+    return node.admission.connect(-1, SlowSocket(sent), b"127.0.0.1:1", b"127.0.0.1:2")
+
+
+def test_messages_leave_behind_replies_and_for_a_bounded_time(node: Node, loop: EventLoop) -> None:
+    """What is left is sent by the next turns, which come though no client asks for anything."""
+    sent: list[bytes] = []
+    messages = [b"message %d" % number for number in range(100)]
+    for message in messages:
+        _connect(node, sent).push(message)
+    _connect(node, sent).send(b"reply")
+    loop.settle()
+    assert sent in ([b"reply", *messages[:16]], [b"reply", *messages[:32]])
+    while len(sent) <= len(messages):
+        assert not loop.park(True)
+        assert loop.run_turns()
+    assert sent[1:] == messages
+    assert not loop.run_turns()
+    assert loop.park(True), "nothing is left"
+
+
+async def test_a_message_from_outside_of_a_turn_makes_one_follow(node: Node, loop: EventLoop) -> None:
+    """The bus delivers what other nodes' clients publish, and settles nothing."""
+    sent: list[bytes] = []
+    client = _connect(node, sent)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(loop.run)
+        for count in (1, 2):
+            await trio.testing.wait_all_tasks_blocked()
+            client.push(b"message")
+            await trio.testing.wait_all_tasks_blocked()
+            assert sent == [b"message"] * count
+        nursery.cancel_scope.cancel()
+
+
+def test_a_message_made_in_a_turn_leaves_with_it(node: Node, loop: EventLoop, stack: ExitStack) -> None:
+    sent: list[bytes] = []
+    source = Ready(0, [], stack)
+    source.then = lambda: _connect(node, sent).push(b"message")
+    loop.add(source.ours.fileno(), source)
+    assert loop.run_turns() == 1
+    assert sent == [b"message"]

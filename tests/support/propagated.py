@@ -1,0 +1,20 @@
+"""What a node in this process propagates."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from node.app.node import Node
+from node.keyspace.changes import Sink
+from node.resp.request import RequestParser
+
+
+def on_propagated(node: Node, callback: Callable[[int, list[bytes]], object]) -> Sink:
+    """Calls back with the database and the arguments of each command, as a replica would get it."""
+
+    def sink(db: int, commands: bytes) -> None:
+        for argv in RequestParser().feed(commands):
+            callback(db, argv)
+
+    node.propagation.sinks.append(sink)
+    return sink
