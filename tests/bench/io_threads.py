@@ -66,8 +66,9 @@ def main() -> None:
 def certified(directory: Path) -> list[str]:
     """Options for a server that is to speak TLS too; its certificate is put into `directory`."""
     issued = trustme.CA().issue_cert("127.0.0.1")
-    issued.private_key_and_cert_chain_pem.write_to_path(directory / "server.pem")
-    return ["--tls-cert-file", "server.pem", "--tls-key-file", "server.pem", "--tls-auth-clients", "no"]
+    path = str(directory / "server.pem")
+    issued.private_key_and_cert_chain_pem.write_to_path(path)
+    return ["--tls-cert-file", path, "--tls-key-file", path, "--tls-auth-clients", "no"]
 
 
 def way_to(server: Server, over_tls: bool) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import random
 import socket
 from collections.abc import Mapping
@@ -9,6 +10,7 @@ from collections.abc import Mapping
 from peer import PEERS, SHOAL, peer_version
 
 
+@functools.cache
 def peers() -> dict[str, str]:
     """The path of each, by its name as people write it: `valkey 9.1.0`."""
     return {peer_version(path): path for path in PEERS}

@@ -26,9 +26,9 @@ class RefusedError(Exception):
 
 
 class Client:
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Server, connected: socket.socket | None = None) -> None:
         self.server = server
-        self._socket = socket.create_connection(("127.0.0.1", server.port))
+        self._socket = connected or socket.create_connection(("127.0.0.1", server.port))
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._reader = hiredis.Reader()
 
@@ -60,18 +60,25 @@ class Client:
 
 
 @contextlib.contextmanager
+def pinned(cpu: str | None) -> Iterator[None]:
+    """Keeps this process off the servers' core, if they have one."""
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, cores if cpu is None else cores - {int(cpu)})
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, cores)
+
+
+@contextlib.contextmanager
 def running(cpu: str | None, *options: str) -> Iterator[list[Server]]:
     """Shoal, then the peers. With `cpu` they are pinned to that core, and this process to the others."""
-    cores = os.sched_getaffinity(0)
-    with contextlib.ExitStack() as stack:
+    with pinned(cpu), contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-"))
         servers = []
         for name, command in lineup().items():
             servers.append(Server(name, command, directory, cpu, False, *options))
             stack.callback(servers[-1].stop)
-        if cpu is not None:
-            os.sched_setaffinity(0, cores - {int(cpu)})
-            stack.callback(os.sched_setaffinity, 0, cores)
         yield servers
 
 
