@@ -34,7 +34,7 @@ def make_dispatcher(parts: Parts) -> Dispatcher:
         route=parts.cluster.router.route if parts.cluster else None,
         holds=[*([parts.migrations.gate] if parts.migrations else []), parts.moving.flight.hindrance],
         primary=lambda: parts.replication.follower.primary,
-        is_full=parts.eviction.is_full,
+        relieve_memory=parts.eviction.relieve,
         aof_error=lambda: parts.aof.writer.error,
     )
     checks = Checks(parts.server_state, deps)

@@ -20,21 +20,20 @@ def make_eviction(parts: Parts) -> Eviction:
         parts.stats,
         parts.server_state,
         parts.databases,
-        parts.changes,
         parts.disposal,
         parts.memory,
         parts.accesses,
-        parts.loop.before_turn,
         parts.apply_changes,
         lambda ms, work: parts.timers.at(parts.clock.update_steady() + ms, work),
-        parts.is_replica,
         lambda: _may_evict(parts),
         lambda: _not_counted_bytes(parts),
         lambda: _has_imported_keys(parts),
         lambda: _fail_imports(parts),
     )
     clients = ClientEviction(parts.config, parts.log, parts.stats, parts.clients.__iter__)
-    parts.cron.every_round += [eviction.tick, clients.tick]
+    parts.cron.every_round += [eviction.relieve, clients.tick]
+    parts.clients.on_pause.append(eviction.start_afresh)
+    parts.replication.on_role_change.append(eviction.start_afresh)
     return eviction
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from gossip.admin import FailoverMode
 from node.base.errors import CommandError
+from node.replication.apply import ApplierDeps
 from node.replication.follower import FollowerDeps
 from node.replication.service import Replication
 
@@ -14,19 +15,23 @@ if TYPE_CHECKING:
 
 
 def make_replication(parts: Parts) -> Replication:
-    deps = FollowerDeps(
-        dispatch=lambda: parts.dispatcher,
+    applier = ApplierDeps(
+        loop=parts.loop,
+        dispatcher=lambda: parts.dispatcher,
         prepare=lambda client, request: parts.loads.prepare(client, request),
+        write_out=lambda: parts.aof.writer.write_out(),
+        written_offset=lambda: parts.aof.writer.offset_to_acknowledge,
+        synced_offset=lambda: parts.aof.synced_offset(),
+        may_acknowledge=lambda: parts.cluster is None or parts.cluster.may_confirm(),
+    )
+    deps = FollowerDeps(
+        applier=applier,
         accesses=parts.accesses,
         take_functions=parts.scripting.take,
         replace_primary=lambda: _replace_primary(parts),
         may_reach=parts.faults.may_reach,
         tls=parts.tls.to_primary,
-        write_out=lambda: parts.aof.writer.write_out(),
-        written_offset=lambda: parts.aof.writer.offset_to_acknowledge,
-        synced_offset=lambda: parts.aof.synced_offset(),
         hurry_sync=lambda: parts.aof.writer.hurry(),
-        may_acknowledge=lambda: parts.cluster is None or parts.cluster.may_confirm(),
         node_id=lambda: parts.cluster.core.state.me.node_id.encode() if parts.cluster is not None else b"",
         die=parts.die,
     )

@@ -22,7 +22,6 @@ def wire_scripts(parts: Parts) -> None:
         is_signalled=lambda: lifecycle.is_signalled,
         forbidden=parts.acl.refusal_of_script,
         may_run=lambda client, command, argv: parts.acl.denial(client, command, argv) is None,
-        is_full=lambda: _is_full(parts),
     )
     parts.scripting.runs.connect(parts.dispatcher, deps)
     _wire_debugger(parts)
@@ -55,10 +54,3 @@ def _wire_debugger(parts: Parts) -> None:
         parts.errors.report,
     )
     clients.on_removed.append(debugger.forget)
-
-
-def _is_full(parts: Parts) -> bool:
-    """Called while StateFlag.OUT_OF_MEMORY is set. Inside a transaction nothing can be evicted, so memory
-    stays full.
-    """
-    return parts.propagation.depth > 0 or parts.eviction.is_full()

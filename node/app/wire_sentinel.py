@@ -25,7 +25,7 @@ def make_sentinels(parts: Parts, lines: Sequence[Line]) -> Sentinels:
 
     def secure(plain: socket.socket) -> TlsSocket | None:
         client = parts.tls.to_primary()
-        return None if client is None else TlsSocket(plain, client.context, server_side=False)
+        return None if client is None else TlsSocket.over(plain, client.context, server_side=False)
 
     def crash(why: str) -> None:
         parts.log.warning(why)

@@ -17,9 +17,12 @@ cpdef enum StateFlag:
     AOF_FAILED = 0x400
     IMPORT_MODE = 0x800
     SLOTS_HELD = 0x1000
+    MAXMEMORY = 0x2000
+    ALL_PAUSED = 0x4000  # with PAUSED: not only writes
 
 
 cdef class ServerState:
     cdef readonly int flags
+    cdef public Py_ssize_t memory_limit_bytes, memory_alarm_bytes  # see node.memory.eviction
     cdef uint32_t* holds  # by slot; NULL unless SLOTS_HELD
     cdef Py_ssize_t _hold_count

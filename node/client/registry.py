@@ -115,6 +115,7 @@ class Clients(ClientTable):
             next_ms = min(pause.until_ms for pause in self._pauses.values())
             self._timer = self._timers.at(next_ms, self._pauses_changed)
         self._server_state.set(StateFlag.PAUSED, bool(self._pauses))
+        self._server_state.set(StateFlag.ALL_PAUSED, any(each.all_commands for each in self._pauses.values()))
         for hear in self.on_pause:
             hear()
         for client in list(self._postponed):

@@ -1,8 +1,8 @@
 """Which requests are served here, and where the others are sent.
 
-The dispatcher checks `served` (`served_readonly` for READONLY clients): one byte per slot,
-rebuilt whenever the core reports that routes changed. Zero means that `route` decides:
-the slot belongs to another node (MOVED) or is migrating (ASK, TRYAGAIN), or the cluster is down.
+The dispatcher checks `served` (`served_readonly` for READONLY clients): one `SlotMark` per slot, rebuilt
+whenever the core reports that routes changed. Unless the mark admits a request, `route` decides: the slot
+belongs to another node (MOVED) or is migrating (ASK, TRYAGAIN), or the cluster is down.
 
 Source: the Redis cluster specification, "MOVED redirection", "ASK redirection", "Multi-keys operations" and
 "Scaling reads using replica nodes".
@@ -18,6 +18,7 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
 from node.client.client import Client
 from node.client.transaction import spans_databases
+from node.dispatch.checks import SlotMark
 from node.registry.command import Command
 from node.registry.spec import Flag
 
@@ -55,34 +56,40 @@ class Router:
         self._count_keys = count_keys
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
-        self._own = self._readable = SlotSet()
+        self._own = self._readable = self._migrating_slots = SlotSet()
         self._suspended: set[int] = set()
 
     def rebuild(self) -> None:
         """Rebuilds the arrays from the core's state, in place, since clients hold references to them."""
         state = self._core.state
-        own = readable = SlotSet()
+        own = readable = migrating = SlotSet()
         if self._core.ok:
             if state.me.is_primary:
-                own = state.me.slots - slots_of(state.migrating)
-                readable = own
+                own = readable = state.me.slots
+                migrating = slots_of(state.migrating) & own
             elif state.my_primary is not None:
                 readable = state.my_primary.slots
         _change(self.served, self._own, own)
         _change(self.served_readonly, self._readable, readable)
-        self._own, self._readable = own, readable
-        for slot in self._suspended:
-            self.served[slot] = self.served_readonly[slot] = 0
+        changed = [*self._migrating_slots, *migrating]
+        self._own, self._readable, self._migrating_slots = own, readable, migrating
+        for slot in (*changed, *self._suspended):
+            self._mark(slot)
+
+    def _mark(self, slot: int) -> None:
+        mark = SlotMark.MIGRATING if slot in self._migrating_slots else SlotMark.SERVED
+        is_open = slot not in self._suspended
+        self.served[slot] = mark if is_open and slot in self._own else 0
+        self.served_readonly[slot] = mark if is_open and slot in self._readable else 0
 
     def suspend(self, slot: int) -> None:
         """Has `route` decide for a slot whose state is ahead of the arrays, until `resume`."""
         self._suspended.add(slot)
-        self.served[slot] = self.served_readonly[slot] = 0
+        self._mark(slot)
 
     def resume(self) -> None:
         while self._suspended:
-            slot = self._suspended.pop()
-            self.served[slot], self.served_readonly[slot] = slot in self._own, slot in self._readable
+            self._mark(self._suspended.pop())
 
     def route(
         self,

@@ -76,7 +76,7 @@ class _Wait:
         self, aof: Aof, replication: Replication, clients: Clients, client: Client, local: int, count: int
     ) -> None:
         self._aof = aof
-        self._acks = replication.primary.acks
+        self._replicas = replication.primary.replicas
         self._clients = clients
         self._client = client
         self._fed = aof.writer.fed
@@ -85,7 +85,7 @@ class _Wait:
         self._count = count
 
     def _have(self) -> tuple[int, int]:
-        return int(self._aof.is_safe(self._fed)), self._acks.count_synced(self._offset)
+        return int(self._aof.is_safe(self._fed)), self._replicas.count_synced(self._offset)
 
     def is_over(self) -> bool:
         local, count = self._have()
@@ -97,15 +97,15 @@ class _Wait:
 
     def begin(self) -> None:
         self._aof.writer.on_synced.append(self._look)
-        self._acks.on_ack.append(self._look)
+        self._replicas.on_ack.append(self._look)
         if self._local:
             self._aof.writer.hurry()
         if self._count:
-            self._acks.ask(synced=True)
+            self._replicas.ask(synced=True)
 
     def end(self) -> None:
         self._aof.writer.on_synced.remove(self._look)
-        self._acks.on_ack.remove(self._look)
+        self._replicas.on_ack.remove(self._look)
 
     def _look(self) -> None:
         if self._local and not self._aof.is_on:

@@ -6,7 +6,6 @@ import re
 
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
@@ -14,7 +13,6 @@ from node.config.config import Config
 from node.registry.args import NOT_INTEGER, SYNTAX, bounded, integer
 from node.registry.spec import (
     ADMIN,
-    BLOCKING,
     FAST,
     LOADING,
     NO_ASYNC_LOADING,
@@ -126,28 +124,6 @@ def role(replication: Replication, _client: Client, _argv: list[bytes]) -> bytes
     return role_reply(replication)
 
 
-@command(
-    b"WAIT", arity=3, group="generic", since="3.0.0", flags=BLOCKING, needs=Replication,
-    categories=["connection"], tips=("request_policy:all_shards", "response_policy:agg_min"),
-    complexity="O(1)",
-)  # fmt: skip
-def wait(replication: Replication, client: Client, argv: list[bytes]) -> bytes | Block:
-    """Waits until replicas have acknowledged the writes of this connection; returns how many have."""
-    if not replication.is_primary:
-        raise CommandError(
-            b"ERR WAIT cannot be used with replica instances. Please also note that writes to replicas are "
-            b"just local and are not propagated."
-        )
-    count = bounded(argv[1], 0, _LONG_MAX, b"ERR value is out of range, must be positive")
-    timeout_ms = integer(argv[2], b"ERR timeout is not an integer or out of range")
-    if timeout_ms < 0:
-        raise CommandError(b"ERR timeout is negative")
-    if timeout_ms > _LONG_MAX - client.now_ms:
-        raise CommandError(b"ERR timeout is out of range")
-    deadline_ms = client.now_ms + timeout_ms if timeout_ms else None
-    return replication.wait(client, count, deadline_ms)
-
-
 @command(b"PSYNC", arity=-3, group="server", since="2.8.0", flags=_SYNC, needs=Replication)
 def psync(replication: Replication, client: Client, argv: list[bytes]) -> bytes:
     """Starts replication to the calling node, from an offset if possible."""
@@ -170,12 +146,9 @@ def sync(replication: Replication, client: Client, _argv: list[bytes]) -> bytes:
 def configure_link(
     replication: Replication, access: ClusterAccess, client: Client, argv: list[bytes]
 ) -> bytes:
-    """The options of REPLCONF, except for ACK."""
+    """The options of REPLCONF, except for ACK and GETACK."""
     for name, value in zip(argv[1::2], argv[2::2], strict=True):
         option = name.lower()
-        if option == b"getack":
-            replication.follower.acknowledge(synced=value == b"AOF")
-            return b""
         if option == b"set-cluster-node-id":
             if value.decode("latin-1") not in access.cluster.core.state.members:
                 raise CommandError(b"ERR Unknown node %b" % value[:128])

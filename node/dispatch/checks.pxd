@@ -1,5 +1,7 @@
 """See checks.pyx."""
 
+from libc.stdint cimport int64_t
+
 from node.base.state cimport ServerState
 from node.dispatch.call cimport Call
 
@@ -8,14 +10,20 @@ cdef enum:
     REJECTED = 1  # the call has its error
     POSTPONED = 2  # the client is blocked, and the request runs again when it resumes
 
+cpdef enum SlotMark:  # in `Client.served`; 0: node.cluster.routing decides
+    SERVED = 1
+    MIGRATING = 2  # served if all of a request's keys are still here
+
 
 cdef class Checks:
     cdef ServerState state
     cdef object deps, _script_flags
     cdef bint is_clustered
+    cdef int64_t _changes_seen  # when memory was last relieved
 
     cdef int admit(self, Call call) except -1
     cdef int check_state(self, Call call, int flags) except -1
+    cdef bint _lacks_memory(self, Call call) noexcept
     cdef bint is_permitted(self, Call call) except -1
     cdef int flags_of(self, Call call) except -1
     cdef int route(self, Call call, int slot, bint asking) except -1

@@ -8,14 +8,19 @@ Source: the Redis cluster specification, "MOVED redirection"; the order and the 
 """
 
 cimport cython
+from libc.stdint cimport uint64_t
 
 from node.base.state cimport (
-    AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, OUT_OF_MEMORY, PAUSED, REPLICA,
-    SAVE_FAILED, SLOTS_HELD, STALE as IS_STALE,
+    ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
+    OUT_OF_MEMORY, PAUSED, REPLICA, SAVE_FAILED, SLOTS_HELD, STALE as IS_STALE,
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
+from node.engine.memory cimport counted_bytes
+from node.engine.records cimport TIMED, expiry_of
+from node.engine.request cimport Located
 from node.engine.rights cimport Patterns
+from node.engine.table cimport record_at
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB, READONLY, STALE,
     WRITE,
@@ -27,6 +32,7 @@ from node.client.transaction import as_one
 cdef enum:
     MAY_WRITE = WRITE | MAY_REPLICATE
 
+cdef tuple _ACROSS_DATABASES = (b"MOVE", b"COPY")
 cdef bytes _MISCONF = (
     b"MISCONF Shoal is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may "
     b"modify the data set are refused because stop-writes-on-bgsave-error is enabled. See the log for the reason."
@@ -57,24 +63,29 @@ cdef class Checks:
                 return _reject(call, error)
         if asking and client.transaction is None and command.identity != MULTI:
             client.asking = False  # it applies to one command or one transaction
-        if client.from_primary:
-            return ADMITTED
-
-        if self.is_clustered and (is_exec or command.has_keys):
+        if self.is_clustered and (is_exec or command.has_keys) and not client.from_primary:
             call.locate_keys()
             slot = client.transaction.slot if is_exec else call.slot
             if client.transaction.is_cross_slot if is_exec else call.is_cross_slot:
                 return _reject(call, b"CROSSSLOT Keys in request don't hash to the same slot")
             if slot != NO_SLOT and not _is_served(call, slot) and self.route(call, slot, asking) == REJECTED:
                 return REJECTED
-        if not (state & ~(DURABLE | IMPORT_MODE) or client.follows_redirects or client.subscriptions is not None or client.monitors):
+        if state & MAXMEMORY and self._lacks_memory(call):
+            if client.is_connected:
+                call.commit(False)  # its replies may refer to a value that is evicted
+            self._changes_seen = client.changes.total
+            self.deps.relieve_memory()
+            state = self.state.flags
+        if client.from_primary:
+            return ADMITTED
+        if not (state & ~(DURABLE | IMPORT_MODE | MAXMEMORY) or client.follows_redirects or client.subscriptions is not None or client.monitors):
             return ADMITTED
 
         flags = self.flags_of(call)
         if client.follows_redirects and not self.is_clustered and (verdict := self._redirect(call, flags)) != ADMITTED:
             return verdict
         # Other commands may still be queued in a transaction, so that one can empty a full node.
-        if state & OUT_OF_MEMORY and flags & DENYOOM and self.deps.is_full():
+        if state & OUT_OF_MEMORY and flags & DENYOOM:
             return _reject(call, b"OOM command not allowed when used memory > 'maxmemory'.")
         if client.subscriptions is not None and client.protocol == 2 and not command.serves_subscribers:
             return _reject(call, _SUBSCRIBED % command.title)
@@ -85,7 +96,7 @@ cdef class Checks:
         if state & BUSY and not flags & ALLOW_BUSY:
             return _reject(call, self.deps.busy_text())
 
-        if state & PAUSED and not client.is_replica:
+        if (state & ALL_PAUSED or state & PAUSED and flags & MAY_WRITE) and not client.is_replica:
             pause = self.deps.clients.paused()
             if pause is not None and (pause.all_commands or flags & MAY_WRITE):
                 return self._postpone(call, self.deps.clients.postpone(client))
@@ -114,6 +125,17 @@ cdef class Checks:
             return _reject(call, b"LOADING Shoal is loading the dataset in memory")
         return ADMITTED
 
+    cdef bint _lacks_memory(self, Call call) noexcept:
+        """Whether `node.memory.eviction` has to look. It cannot evict while a long script serves others."""
+        cdef Py_ssize_t counted = counted_bytes()
+        if counted > self.state.memory_alarm_bytes:
+            return not self.state.flags & BUSY
+        if not self.state.flags & OUT_OF_MEMORY or self.state.flags & BUSY:
+            return False
+        return (call.command.flags & DENYOOM or call.command.runs_script or call.command.identity == EXEC) and (
+            counted <= self.state.memory_limit_bytes or call.client.changes.total != self._changes_seen
+        )
+
     cdef bint is_permitted(self, Call call) except -1:
         """Whether the cached permissions of a restricted user allow the request. If not, the ACL decides."""
         cdef Client client = call.client
@@ -141,8 +163,15 @@ cdef class Checks:
     cdef int route(self, Call call, int slot, bint asking) except -1:
         """For a slot that is not simply served here: it has moved or is moving, or the cluster is down."""
         cdef bytes reply
+        cdef int number
+        if (<const char*> call.client.served)[slot] == MIGRATING and _has_all_keys(call):
+            return ADMITTED
         command, arguments = self._as_one(call)
-        keys = [arguments[position] for position, _ in command.keys_of(arguments)]
+        if call.command.identity == EXEC:
+            keys = [arguments[position] for position, _ in command.keys_of(arguments)]
+        else:
+            call.locate_keys()
+            keys = [arguments[call.keys()[number]] for number in range(call.key_count)]
         reply = self.deps.route(call.client, command, arguments, slot, keys, asking)
         return ADMITTED if reply is None else _reject(call, reply[1:len(reply) - 2])
 
@@ -188,7 +217,23 @@ cdef inline bint _is_served(Call call, int slot) except -1:
     cdef int flags = call.client.transaction.any_flags if call.command.identity == EXEC else call.command.flags
     if call.client.readonly and call.client.db.policy.is_replica and flags & MAY_WRITE:
         return False
-    return (<const char*> call.client.served)[slot]
+    return (<const char*> call.client.served)[slot] == SERVED
+
+
+cdef bint _has_all_keys(Call call) noexcept:
+    """Whether the request's keys are all here; False if they may be in several databases."""
+    cdef const Located* key
+    cdef uint64_t* entry
+    cdef int number, arg
+    if call.client.transaction is not None or call.command.name in _ACROSS_DATABASES:
+        return False
+    for number in range(call.key_count):
+        arg = call.keys()[number]
+        key = call.locate(arg)
+        entry = call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed)
+        if entry == NULL or (record_at(entry)[0] & TIMED and expiry_of(record_at(entry)) <= call.now_ms):
+            return False
+    return True
 
 
 cdef int _reject(Call call, bytes error) except -1:

@@ -34,5 +34,5 @@ class CheckDeps(NamedTuple):
     route: Route | None  # None outside a cluster
     holds: Sequence[Hold]
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
-    is_full: Callable[[], bool]  # asked while OUT_OF_MEMORY is set: whether that is still so
+    relieve_memory: Callable[[], None]
     aof_error: Callable[[], str]

@@ -35,4 +35,5 @@ cdef void* allocate(size_t size) noexcept nogil
 cdef void* resized(void* memory, size_t size) noexcept nogil
 cdef void free(void* memory) noexcept nogil
 cdef size_t allocated_bytes(void* memory) noexcept nogil
+cpdef Py_ssize_t counted_bytes() noexcept nogil
 cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil

@@ -132,6 +132,11 @@ cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
     _add_atomically(&_heap_bytes, change_bytes)
 
 
+cpdef Py_ssize_t counted_bytes() noexcept nogil:
+    """The running total of all that is allocated here."""
+    return _used_bytes + _heap_bytes
+
+
 def heap_bytes() -> int:
     """The running total of allocations from the C library."""
     return _heap_bytes

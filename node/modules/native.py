@@ -14,6 +14,7 @@ import hiredis
 
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
 from node.engine.crc16 import key_slot
 from node.modules.access import ModuleCall
@@ -57,7 +58,7 @@ class Commands:
         client, before = call, (call.db, call.slot, call.reply)
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
         slots = list(map(key_slot, keys))
-        if not client.from_primary and not all(call.served[slot] for slot in slots):
+        if not client.from_primary and not all(call.served[slot] == SlotMark.SERVED for slot in slots):
             return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
         call.reply = RESP2
         try:

@@ -11,7 +11,7 @@ cdef enum:
 
 
 cdef class Turns(Connections):
-    cdef readonly list before_turn, now_and_then, writers, before_sleep
+    cdef readonly list now_and_then, writers, before_sleep
     cdef public object hold_replies
     cdef readonly bint is_pumping
     cdef epoll_event[EVENTS_MAX] _events

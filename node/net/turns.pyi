@@ -8,7 +8,6 @@ from node.net.idleness import Idleness
 from node.net.io_threads import IoThreads
 
 class Turns(Connections):
-    before_turn: list[Callable[[], None]]
     now_and_then: list[Callable[[], None]]
     writers: list[Callable[[], None]]
     before_sleep: list[Callable[[], None]]

@@ -38,9 +38,8 @@ cdef enum:
 cdef class Turns(Connections):
     """The lists are callbacks:
 
-    - `before_turn`: at the start of a turn, at most once a millisecond;
-    - `now_and_then`: likewise when 80 ms have passed, and shortly before trio's next deadline, which they may
-      postpone by doing the work themselves;
+    - `now_and_then`: at the start of a turn when 80 ms have passed, and shortly before trio's next deadline,
+      which they may postpone by doing the work themselves;
     - `writers`: before replies are sent, if anything was propagated or Python has run;
     - `before_sleep`: after those, if Python has run.
 
@@ -49,7 +48,7 @@ cdef class Turns(Connections):
 
     def __init__(self, Clock clock not None):
         self.clock, self._trio_fd = clock, -1
-        self.before_turn, self.now_and_then, self.writers, self.before_sleep = [], [], [], []
+        self.now_and_then, self.writers, self.before_sleep = [], [], []
 
     def connect_to(self, Dispatcher dispatcher not None, IoThreads io_threads):
         self.dispatcher, self.stats, self.io_threads = dispatcher, dispatcher.stats, io_threads
@@ -149,8 +148,6 @@ cdef class Turns(Connections):
             self._hooks_ms, self.dispatcher.has_run_python = now_ms, True
             for hook in self.now_and_then:
                 hook()
-        for hook in self.before_turn:
-            hook()
         return 0
 
     cdef bint _serve_events(self) except -1:

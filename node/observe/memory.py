@@ -30,7 +30,6 @@ from node.engine import memory
 from node.observe.python_heap import count_python_heap
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-_UNTOUCHED_BYTES = 8 << 20  # allowance for buffers that are allocated but not resident yet
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
 _OWN_PAGES_FROM_BYTES = 8 << 20  # a larger value gets a mapping of its own
 _KEPT_BYTES = 16 << 20
@@ -97,17 +96,7 @@ def usage() -> Usage:
 
 def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
     private, resident = pages
-    return Usage(objects_bytes + _counted_bytes(), resident, private)
-
-
-def _counted_bytes() -> int:
-    """The two running totals."""
-    return memory.in_use()[0] + memory.heap_bytes()
-
-
-def private_bytes() -> int:
-    """Resident memory that is not shared with other processes; at least as much as is in use."""
-    return _pages()[0]
+    return Usage(objects_bytes + memory.counted_bytes(), resident, private)
 
 
 def _pages() -> tuple[int, int]:
@@ -185,9 +174,9 @@ class MemoryWatch:
         """Memory in use that is not data: the program and Lua."""
         return self._program.private_bytes + self._scripts_bytes()
 
-    def most_bytes(self) -> int:
-        """An upper bound of `used_bytes`, cheaper than a look."""
-        return private_bytes() + _UNTOUCHED_BYTES - self._program.used_bytes - self._scripts_bytes()
+    def used_bytes(self) -> int:
+        """Without measuring: Python's small objects are those of the last look."""
+        return self._objects_bytes + memory.counted_bytes() - self._program.used_bytes
 
     def sample(self) -> None:
         """Called by the cron, to catch a peak between two looks."""
@@ -225,7 +214,7 @@ class MemoryWatch:
         process = usage()
         self.cost_s = time.thread_time() - begin_s
         self._looked_s = time.monotonic()
-        self._objects_bytes = process.used_bytes - _counted_bytes()
+        self._objects_bytes = process.used_bytes - memory.counted_bytes()
         return process
 
 

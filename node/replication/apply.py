@@ -1,9 +1,10 @@
-"""Applies the primary's stream, in bounded slices and with exact offsets.
+"""Applies the primary's stream, in bounded slices and with exact offsets, and acknowledges it.
 
-The stream consists of commands in canonical RESP, which the dispatcher runs straight from the received bytes
-(`node.dispatch.stream`). After each slice, exactly the applied bytes are counted and relayed to our own
-replicas. A transaction is applied and counted only when its EXEC arrives, so a replica that loses the link
-inside a transaction resumes from before it.
+The event loop reads the socket, and the dispatcher runs the commands straight from the received bytes
+(`node.replication.reader`). What takes longer than a slice is finished by a task, while the socket waits.
+After each slice, exactly the applied bytes are counted and relayed to our own replicas. A transaction is
+applied and counted only when its EXEC arrives, so a replica that loses the link inside a transaction resumes
+from before it.
 
 A refused command ends the stream (`node.replication.refusals`). Neither that command, nor later ones, nor the
 rest of its transaction count towards the offset.
@@ -14,30 +15,48 @@ its commands rely on the keys it had.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Awaitable, Callable
+from typing import NamedTuple
 
 import trio
 
+from node.base.timers import next_second
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
-from node.dispatch.stream import Stop, run_stream
 from node.keyspace.database import Policy
+from node.net.loop import EventLoop
+from node.replication.reader import StreamReader
 from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
+from node.resp.stream import BufferedStream, ConnectionLost, TimedOut, reason_of
+from node.tls.socket import take_over
 
-SLICE_S = 0.002
-
-Prepare = Callable[[Client, list[bytes]], Awaitable[None]]
-"""Does part of a long request's work in advance, in slices: builds the value of a big RESTORE."""
-
-
-async def prepare_nothing(_client: Client, _request: list[bytes]) -> None:
-    """Each request does its work when it runs."""
+SLICE_NS = 2_000_000
+ACK_AGAIN_S = 0.1  # after an acknowledgement that could not be sent
+_ACK = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
+_ACK_SYNCED = b"*5" + _ACK[2:] + b"$4\r\nFACK\r\n$%d\r\n%b\r\n"
 
 
-class Applier:
-    """Applies the stream of one connection. `client` represents the primary among the clients."""
+class ApplierDeps(NamedTuple):
+    """What applying needs of the rest of the node.
+
+    `prepare` does part of a long request's work in advance, in slices: it builds the value of a big RESTORE.
+    """
+
+    loop: EventLoop
+    dispatcher: Callable[[], Dispatcher]
+    prepare: Callable[[Client, list[bytes]], Awaitable[None]]
+    write_out: Callable[[], str]  # writes pending changes to our append-only file; returns the error, if any
+    written_offset: Callable[[], int]  # the stream offset that this file has; without a file, the applied one
+    synced_offset: Callable[[], int | None]  # the stream offset that our append-only file has on disk
+    may_acknowledge: Callable[[], bool]  # False while a replica with less data may replace the primary
+
+
+class Applier(StreamReader):
+    """Applies the stream of one connection. `client` represents the primary among the clients.
+
+    `on_refusal` is called at once when the stream cannot be applied.
+    """
 
     def __init__(
         self,
@@ -45,81 +64,171 @@ class Applier:
         stream: Stream,
         policy: Policy,
         refusals: Refusals,
-        dispatch: Dispatcher,
-        settle: Callable[[], None],
-        prepare: Prepare = prepare_nothing,
+        deps: ApplierDeps,
+        on_refusal: Callable[[StreamError], None],
     ) -> None:
-        self._client = client
+        super().__init__(client, stream, policy, deps.dispatcher())
+        self.slice_ns = SLICE_NS
         self._stream = stream
         self._policy = policy
         self._refusals = refusals
-        self._dispatch = dispatch
-        self._settle = settle
-        self._prepare = prepare
-        self._received = bytearray()  # and not counted yet
-        self._run_bytes = 0  # of them: the queued commands of an open transaction
+        self._deps = deps
+        self._on_refusal = on_refusal
+        self._peer = client.address.decode()
+        self._is_polled = False
+        self._needs_task = trio.Event()
+        self._tasks = trio.CancelScope()
+        self._failure: Exception | None = None
+        self._ack_due = trio.Event()
+        self._unsent_ack = b""
+        self._awaits_sync = False  # the primary has asked, and not all is on disk yet
+
+    async def follow(self, connection: BufferedStream, rest: bytes, timeout_s: Callable[[], int]) -> None:
+        """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
+        self.socket, received = take_over(connection)
+        try:
+            with self._tasks:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._acknowledge_every_second)
+                    nursery.start_soon(self._watch_silence, timeout_s)
+                    await self._apply(rest + received)
+        finally:
+            self.end()
+            self.socket.close()
+        assert self._failure is not None
+        raise self._failure
 
     def end(self) -> None:
-        """Applies nothing more, because the node has stopped following."""
-        self._client.closing = True
+        """Applies nothing more."""
+        self.client.closing = True
+        self._stop_polling()
 
-    @property
-    def read_offset(self) -> int:
-        """The offset of the last byte received."""
-        return self._stream.offset + len(self._received)
+    def fail(self, failure: Exception) -> None:
+        """Ends the link; `follow` raises the first failure."""
+        if isinstance(failure, EOFError | OSError):
+            reason = reason_of(failure) if isinstance(failure, OSError) else "closed the connection"
+            failure = ConnectionLost(self._peer, reason)
+        elif isinstance(failure, StreamError):
+            self._on_refusal(failure)
+        self._failure = self._failure or failure
+        self.end()
+        self._tasks.cancel()
+
+    # Reading
+
+    async def _apply(self, data: bytes) -> None:
+        try:
+            await self.feed(data)
+            while not self.client.closing:
+                self._needs_task, self._is_polled = trio.Event(), True
+                self._deps.loop.add(self.socket.fileno(), self)
+                await self._needs_task.wait()
+                await self.feed(b"")
+        except StreamError as bad:
+            self.fail(bad)
+        await trio.sleep_forever()
 
     async def feed(self, data: bytes) -> None:
         """Applies all commands that `data` completes. Raises StreamError."""
-        client = self._client
-        self._received += data
-        while not client.closing:
-            self._policy.obeys = True
+        self.append(data)
+        while not self.client.closing:
             try:
-                stop, self._run_bytes, applied, detail = run_stream(
-                    self._dispatch, client, self._received, self._run_bytes, time.monotonic() + SLICE_S
-                )
+                is_done = await self._restore(self.long_restore) if self.long_restore else self.run()
+                if self.is_awaited:
+                    self.acknowledge()
             finally:
-                self._policy.obeys = False
-            self._count(applied)
-            try:
-                if stop is Stop.MALFORMED:
-                    raise StreamError(detail.decode("utf-8", "backslashreplace"))
-                if stop is Stop.FAILED:
-                    self._finish(*detail)
-                elif stop is Stop.LONG_RESTORE:
-                    await self._restore(detail)
-            finally:
-                self._settle()
-            if stop is Stop.STARVED:
+                self._deps.loop.settle()
+            if is_done:
                 return
             await trio.lowlevel.checkpoint()
 
-    def _count(self, size: int) -> None:
-        if size:
-            with memoryview(self._received) as view:
-                self._stream.relay(bytes(view[:size]))
-            del self._received[:size]
-            self._run_bytes -= size
+    def leave_to_task(self) -> None:
+        self._stop_polling()
+        self._needs_task.set()
 
-    async def _restore(self, request: list[bytes]) -> None:
-        await self._prepare(self._client, request)
-        if self._client.closing:
-            return
+    def _stop_polling(self) -> None:
+        if self._is_polled:
+            self._is_polled = False
+            self._deps.loop.remove(self.socket.fileno())
+
+    def hung_up(self) -> None:
+        self.readable()  # finds the reason
+
+    async def _watch_silence(self, timeout_s: Callable[[], int]) -> None:
+        """Counts its own wake-ups, so that a pause of this process is not taken for the primary's."""
+        silent_s = 0
+        while silent_s < timeout_s():
+            offset = self.read_offset
+            await trio.sleep_until(next_second())
+            silent_s = silent_s + 1 if self._is_polled and offset == self.read_offset else 0
+        self.fail(TimedOut(self._peer, f"MASTER timeout: no data nor PING received for {timeout_s()} s"))
+
+    async def _restore(self, request: list[bytes]) -> bool:
+        await self._deps.prepare(self.client, request)
+        self.long_restore = None
+        if self.client.closing:
+            return True
         self._policy.obeys = True
         try:
-            reply = self._dispatch.execute(self._client, request)
+            reply = self._deps.dispatcher().execute(self.client, request)
         finally:
             self._policy.obeys = False
-        self._finish(request[0], reply)
+        self.finish(request[0], reply)
+        return False
 
-    def _finish(self, name: bytes, reply: bytes) -> None:
+    def finish(self, name: bytes, reply: bytes) -> None:
         """Counts the last request. Raises StreamError if its reply means that it cannot be skipped."""
-        command = self._client.last_command
+        command = self.client.last_command
         try:
             if reply[:1] == b"-":
                 self._refusals.judge(command, name, reply[1:-2])
         except StreamError as failed:
             failed.is_half_done = name.upper() == b"EXEC" or (command is not None and command.runs_script)
             raise
-        if self._client.transaction is None:
-            self._count(self._run_bytes)
+        self.count_all()
+
+    # Acknowledging
+
+    def acknowledge(self) -> None:
+        """Sends our offset; if that is not possible now, a task tries again."""
+        if not self._send_ack():
+            self._ack_due.set()
+
+    def more_is_synced(self) -> None:
+        """Called when more of the append-only file is synced."""
+        if self._awaits_sync:
+            self._ack_due.set()
+
+    async def _acknowledge_every_second(self) -> None:
+        while True:
+            self._ack_due = trio.Event()
+            if self._send_ack():
+                with trio.move_on_at(next_second()):
+                    await self._ack_due.wait()
+            else:
+                await trio.sleep(ACK_AGAIN_S)
+
+    def _send_ack(self) -> bool:
+        deps = self._deps
+        if not deps.may_acknowledge() or self.client.closing or (self._unsent_ack and not self._send()):
+            return False
+        if self.is_awaited:  # writes that an fsync has postponed would be left out
+            deps.write_out()
+        offset, synced_offset = b"%d" % deps.written_offset(), deps.synced_offset()
+        if synced_offset is None:
+            self._unsent_ack = _ACK % (len(offset), offset)
+        else:
+            synced = b"%d" % synced_offset
+            self._unsent_ack = _ACK_SYNCED % (len(offset), offset, len(synced), synced)
+            self._awaits_sync = (self._awaits_sync or self.is_awaited) and synced_offset < self._stream.offset
+        self.is_awaited = False
+        return self._send()
+
+    def _send(self) -> bool:
+        try:
+            self._unsent_ack = self._unsent_ack[self.socket.send(self._unsent_ack) :]
+        except BlockingIOError:
+            return False
+        except OSError:  # reading will find the reason, after all that has arrived
+            self._unsent_ack = b""
+        return not self._unsent_ack

@@ -114,7 +114,7 @@ class Failover:
         self._check_target(options.target)
         self._target = options.target
         self.state = FailoverState.WAITING
-        self._primary.acks.on_ack.append(self._look)
+        self._primary.replicas.on_ack.append(self._look)
         if options.timeout_ms is not None:
             end_ms = self._clock.steady_after(options.timeout_ms)
             self._timer = self._timers.at(end_ms, lambda: self._time_out(options.force))
@@ -149,7 +149,7 @@ class Failover:
         if self.state is not FailoverState.WAITING:
             return
         self._primary.offset_held_until_ms = 0
-        self._primary.acks.ask()
+        self._primary.replicas.ask()
         self._primary.flush()
         self._hold()
 
@@ -203,7 +203,7 @@ class Failover:
 
     def _end(self) -> None:
         if self.active:
-            self._primary.acks.on_ack.remove(self._look)
+            self._primary.replicas.on_ack.remove(self._look)
         self.state = FailoverState.NONE
         self._target = None
         if self._timer is not None:

@@ -2,8 +2,8 @@
 
 One task connects, does the handshake and asks for a partial resync. If that is not possible, it loads a
 snapshot (`node.replication.full_sync`). Then it applies the stream until the link breaks, and starts over: at
-once after a stable link, with growing pauses (`node.replication.pauses`) after a failure. A second task
-acknowledges the offset every second, and at once when the primary asks.
+once after a stable link, with growing pauses (`node.replication.pauses`) after a failure. The offset is
+acknowledged every second, and at once when the primary asks (`node.replication.apply`).
 
     CONNECT → CONNECTING → HANDSHAKE → (SYNC →) CONNECTED → CONNECT …
 
@@ -29,11 +29,9 @@ from typing import Protocol
 import trio
 
 from node.base.clock import Clock
-from node.base.timers import next_second
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
-from node.dispatch.dispatcher import Dispatcher
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
@@ -43,7 +41,7 @@ from node.observe.stats import Stats
 from node.persistence.loading import Loading
 from node.persistence.snapshot import PIECE_BYTES
 from node.rdb.errors import RdbError
-from node.replication.apply import Applier, Prepare
+from node.replication.apply import Applier, ApplierDeps
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
 from node.replication.full_sync import FullSync, way_of
 from node.replication.handshake import Continue, FullResync, Introduction, Refused, ask, greet
@@ -52,9 +50,7 @@ from node.replication.pauses import REFUSED_S, UNREACHABLE_S, Pauses
 from node.replication.receive import Receiver
 from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
-from node.resp.encode import command
 from node.resp.stream import (
-    RECEIVE_BYTES,
     BufferedStream,
     ConnectError,
     LinkError,
@@ -64,7 +60,6 @@ from node.resp.stream import (
 )
 
 CONNECT_TIMEOUT_S = 5.0
-MAY_NOT_ACK_S = 0.1  # delay before `may_acknowledge` is checked again
 HELD_S = 1.0  # a link that lasted this long counts as stable
 
 
@@ -92,18 +87,13 @@ class Handover(Protocol):
 class FollowerDeps:
     """What following a primary needs of the rest of the node."""
 
-    dispatch: Callable[[], Dispatcher]
-    prepare: Prepare
+    applier: ApplierDeps
     accesses: Accesses
     take_functions: Callable[[list[bytes]], None]  # replaces all libraries with a snapshot's
     replace_primary: Callable[[], None]  # called when the primary has lost data that we still have
     may_reach: Callable[[str, int], bool]  # takes host and port; False while an injected fault blocks them
     tls: Callable[[], TlsClient | None]  # the TLS settings for the next connection
-    write_out: Callable[[], str]  # writes pending changes to our append-only file; returns the error, if any
-    written_offset: Callable[[], int]  # the stream offset that this file has; without a file, the applied one
-    synced_offset: Callable[[], int | None]  # the stream offset that our append-only file has on disk
     hurry_sync: Callable[[], None]
-    may_acknowledge: Callable[[], bool]  # False while a replica with less data may replace the primary
     node_id: Callable[[], bytes]  # in the cluster, empty without one
     die: Callable[[str], None]  # ends the process at once
 
@@ -128,7 +118,6 @@ class Follower:
         new_client: Callable[[bytes], Client],
         end_client: Callable[[Client], None],
         flush: Callable[[], None],
-        settle: Callable[[], None],
         loading: Loading,
         on_link: Callable[[], None],
         on_replaced: Callable[[], None],
@@ -149,17 +138,14 @@ class Follower:
         self._new_client = new_client
         self._end_client = end_client
         self._flush = flush
-        self._settle = settle
         self._scope: trio.CancelScope | None = None  # covers all work for the current primary
         self._attempt: trio.CancelScope | None = None  # covers the current connection
         self._ordered = trio.Event()
         self._hurry = trio.Event()
-        self._ack_now = trio.Event()
         self._released = trio.Event()
         self._released.set()
         self._db_index = 0  # the stream's selected database while there is no link
         self._first_db_index = 0  # the database in which the next primary's stream starts
-        self._client: Client | None = None  # represents the primary
         self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = Refusals(config, log, stats, deps.die)
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
@@ -170,15 +156,13 @@ class Follower:
         self.state = LinkState.NONE
         self.applier: Applier | None = None
         self.receiver: Receiver | None = None
-        self.last_io_ms: int | None = None
+        self._read_ms: int | None = None  # when bytes last arrived, before the current stream
         self.down_since_ms: int | None = None
         self.trouble = ""  # why the last attempt at a link failed, or the link broke
         self.failover: Handover | None = None
         self._on_link = on_link
         self._on_replaced = on_replaced
         self._on_new_history = on_new_history
-        self._is_awaited = False  # the primary is waiting for our next ACK
-        self._asked = False  # the primary is waiting for our synced offset
         config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
     # Orders
@@ -197,8 +181,7 @@ class Follower:
 
         `data_age_ms` is how long ago our data last matched the new primary's, or None if it is unrelated.
         """
-        if self.applier is not None:
-            self.applier.end()
+        self._end_stream()
         self.primary = primary
         self._data_ms = None if data_age_ms is None else self._clock.update_steady() - data_age_ms
         self._data_of = None
@@ -215,8 +198,11 @@ class Follower:
     @property
     def selected_db(self) -> int:
         """The stream's selected database at the applied offset."""
-        client = self._client
-        return self._db_index if client is None else client.db.index
+        return self._db_index if self.applier is None else self.applier.client.db.index
+
+    @property
+    def last_io_ms(self) -> int | None:
+        return self._read_ms if self.applier is None else self.applier.last_io_ms
 
     def begin_in(self, db_index: int) -> None:
         """Sets the database in which the stream continues after the snapshot that was loaded.
@@ -227,21 +213,13 @@ class Follower:
 
     def data_age_ms(self, now_ms: int) -> int | None:
         """How long ago our data last matched the primary's; None if it never did."""
-        return None if self._data_ms is None else max(0, now_ms - self._data_ms)
-
-    def acknowledge(self, *, synced: bool = False) -> None:
-        """Sends our offset to the primary now, not at the next second. With `synced`, also syncs the
-        append-only file at once, and sends another ACK when that is done.
-        """
-        self._asked = self._is_awaited = True
-        if synced:
-            self.deps.hurry_sync()
-        self._ack_now.set()
+        data_ms = self._data_ms if self.applier is None else self.applier.last_io_ms
+        return None if data_ms is None else max(0, now_ms - data_ms)
 
     def more_is_synced(self) -> None:
         """Called when more of the append-only file is synced; sends an ACK if the primary has asked."""
-        if self._asked:
-            self._ack_now.set()
+        if self.applier is not None:
+            self.applier.more_is_synced()
 
     def hurry_up(self) -> None:
         """Ends the pause before the next connection attempt."""
@@ -403,7 +381,7 @@ class Follower:
         )  # fmt: skip
         sync = FullSync(
             self._config, self._log, self._loading, loader, connection,
-            lambda: self._read(connection, PIECE_BYTES),
+            lambda: self._read(connection),
             lambda: self._give_up_data(loader),
             way_of(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
             rehearses=bool(self.stuck),
@@ -471,73 +449,38 @@ class Follower:
         client = self._new_client(connection.peer.encode())
         client.on_close = self.drop
         client.db = client.databases[min(self._db_index, len(client.databases) - 1)]
-        self._client = client
+        self._clock.update_steady()
         applier = self.applier = Applier(
-            client, self._stream, self._policy, self._refusals, self.deps.dispatch(),
-            self._settle, self.deps.prepare,
-        )  # fmt: skip
-        self._data_ms = self._clock.update_steady()
+            client, self._stream, self._policy, self._refusals, self.deps.applier, self._get_stuck
+        )
         self.gave_up_data = False
         self._data_of = self.primary
         self._connected_at_s = trio.current_time()
         self.trouble = ""
         self._set_state(LinkState.CONNECTED)
-        ended: list[LinkError | StreamError] = []
         try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._send_acks, connection, ended, nursery.cancel_scope)
-                try:
-                    while True:
-                        await applier.feed(rest or await self._read(connection))
-                        rest = b""
-                except LinkError as lost:
-                    ended.append(lost)
-                    nursery.cancel_scope.cancel()
-                except StreamError as bad:
-                    self.stuck = str(bad)
-                    self._stream.is_torn = bad.is_half_done
-                    ended.append(bad)
-                    nursery.cancel_scope.cancel()
+            await applier.follow(connection, rest, lambda: self._config[directives.REPL_TIMEOUT])
         finally:
-            applier.end()
-            self.applier = None
-            self._db_index = client.db.index
-            self._client = None
+            self._end_stream()
             self._end_client(client)
-        raise ended[0]
 
-    async def _send_acks(
-        self, connection: BufferedStream, ended: list[LinkError | StreamError], scope: trio.CancelScope
-    ) -> None:
-        try:
-            while True:
-                self._ack_now = trio.Event()
-                if not self.deps.may_acknowledge():
-                    await trio.sleep(MAY_NOT_ACK_S)
-                    continue
-                if self._is_awaited:  # writes that an fsync has postponed would be left out
-                    self._is_awaited = False
-                    self.deps.write_out()
-                words = [b"REPLCONF", b"ACK", b"%d" % self.deps.written_offset()]
-                synced_offset = self.deps.synced_offset()
-                if synced_offset is not None:
-                    words += [b"FACK", b"%d" % synced_offset]
-                    self._asked = self._asked and synced_offset < self._stream.offset
-                await connection.send(command(words))
-                with trio.move_on_at(next_second()):
-                    await self._ack_now.wait()
-        except LinkError as lost:
-            ended.append(lost)
-            scope.cancel()
+    def _end_stream(self) -> None:
+        if self.applier is not None:
+            self.applier.end()
+            self._db_index = self.applier.client.db.index
+            self._data_ms = self._read_ms = self.applier.last_io_ms
+            self.applier = None
 
-    async def _read(self, connection: BufferedStream, limit_bytes: int = RECEIVE_BYTES) -> bytes:
-        """The next bytes. Raises LinkError, also after repl-timeout without any."""
+    def _get_stuck(self, bad: StreamError) -> None:
+        self.stuck = str(bad)
+        self._stream.is_torn = bad.is_half_done
+
+    async def _read(self, connection: BufferedStream) -> bytes:
+        """The next bytes of a snapshot. Raises LinkError, also after repl-timeout without any."""
         timeout_s = float(self._config[directives.REPL_TIMEOUT])
         with trio.move_on_after(timeout_s):
-            data = await connection.read_some(limit_bytes)
-            self.last_io_ms = self._clock.update_steady()
-            if self.is_up:
-                self._data_ms = self.last_io_ms
+            data = await connection.read_some(PIECE_BYTES)
+            self._read_ms = self._clock.update_steady()
             self._stats.replication_input_bytes += len(data)
             return data
         raise TimedOut(connection.peer, f"MASTER timeout: no data nor PING received for {timeout_s:g} s")
@@ -554,5 +497,7 @@ class Follower:
 
     def drop(self) -> None:
         """Closes the current connection; the follower then reconnects."""
+        if self.applier is not None:
+            self.applier.end()
         if self._attempt is not None:
             self._attempt.cancel()

@@ -14,11 +14,26 @@ cdef class Link:
     cdef public int64_t ack_offset, synced_offset, ack_ms
 
 
+cdef class Links
+
+
+cdef class AckWaiter:
+    cdef Links links  # None once it has ended
+    cdef int64_t offset, count
+    cdef object callback
+    cdef bint is_quiet
+
+
 cdef class Links:
     cdef readonly dict by_id
-    cdef public bint wants_ack, wants_synced_ack
-    cdef readonly list waiters, on_ack
+    cdef bint wants_ack, wants_synced_ack
+    cdef dict waiters  # as a set, in order
+    cdef readonly list on_ack
 
+    cpdef ask(self, bint synced=*)
+    cpdef Py_ssize_t count(self, int64_t offset) except -1
+    cpdef AckWaiter wait(self, int64_t offset, int64_t count, callback)
+    cdef bint end_waits(self) except -1
     cpdef int64_t acknowledged_by(self, Py_ssize_t count) except? -2
 
 
@@ -40,7 +55,7 @@ cdef class Sender:
     cdef public ReplyQueue confirmation
     cdef public int64_t offset_held_until_ms
     cdef public bint has_too_few
-    cdef Stream _stream
+    cdef Stream stream
     cdef Clock _clock
     cdef Counters _stats
 

@@ -5,7 +5,6 @@ from node.base.clock import Clock
 from node.base.counters import Counters
 from node.base.timetable import Timer
 from node.client.client import Client, HeldReplies
-from node.replication.acks import Waiter
 from node.replication.confirmation import Confirmation
 from node.replication.replicas import Replica, Replicas
 from node.replication.stream import Stream
@@ -21,12 +20,16 @@ class Link:
     ack_ms: int
     def __init__(self, client: Client) -> None: ...
 
+class AckWaiter:
+    def cancel(self) -> None: ...
+
 class Links:
     by_id: dict[int, Replica]
-    wants_ack: bool
-    wants_synced_ack: bool
-    waiters: list[Waiter]
     on_ack: list[Callable[[], None]]
+    def ask(self, synced: bool = False) -> None: ...
+    def count(self, offset: int) -> int: ...
+    def count_synced(self, offset: int) -> int: ...
+    def wait(self, offset: int, count: int, callback: Callable[[int], None]) -> AckWaiter: ...
     def acknowledged_by(self, count: int) -> int: ...
 
 class ReplyQueue:

@@ -12,6 +12,7 @@ from collections import deque
 from node.resp.encode import command
 
 cdef bytes _GETACK = command([b"REPLCONF", b"GETACK", b"*"])
+# Asks replicas to fsync first. redis-server ignores the last argument.
 cdef bytes _GETACK_SYNCED = command([b"REPLCONF", b"GETACK", b"AOF"])
 
 
@@ -28,26 +29,66 @@ cdef class Link:
 
 
 @cython.auto_pickle(False)
+cdef class AckWaiter:
+    """A wait for acknowledgements. `is_quiet`: its callback leaves no work for the services."""
+
+    def cancel(self):
+        if self.links is not None:
+            del self.links.waiters[self]
+            self.links = None
+
+
+@cython.auto_pickle(False)
 cdef class Links:
-    """See node.replication.replicas.Replicas. With `wants_ack`, the replicas are asked for their offsets at the
-    end of the turn, and with `wants_synced_ack` to fsync first. `waiters` and `on_ack`: see node.replication.acks.
-    """
+    """See node.replication.replicas.Replicas. The `on_ack` callbacks run after each acknowledgement."""
 
     def __cinit__(self):
-        self.by_id, self.waiters, self.on_ack = {}, [], []
+        self.by_id, self.waiters, self.on_ack = {}, {}, []
+
+    cpdef ask(self, bint synced=False):
+        """Asks the replicas for their offsets at the end of this turn; with `synced`, to fsync first."""
+        self.wants_ack = True
+        self.wants_synced_ack |= synced
+
+    cpdef Py_ssize_t count(self, int64_t offset) except -1:
+        """How many replicas have acknowledged `offset`."""
+        cdef Py_ssize_t found = 0
+        cdef Link link
+        for link in self.by_id.values():
+            found += link.is_online and link.ack_offset >= offset
+        return found
+
+    def count_synced(self, int64_t offset):
+        """How many replicas have `offset` on disk."""
+        return sum([(<Link> link).is_online and (<Link> link).synced_offset >= offset for link in self.by_id.values()])
+
+    cpdef AckWaiter wait(self, int64_t offset, int64_t count, callback):
+        """Asks the replicas, and calls `callback` with their number once `count` have acknowledged `offset`."""
+        cdef AckWaiter waiter = AckWaiter.__new__(AckWaiter)
+        waiter.links, waiter.offset, waiter.count, waiter.callback = self, offset, count, callback
+        self.waiters[waiter] = None
+        self.wants_ack = True
+        return waiter
+
+    cdef bint end_waits(self) except -1:
+        """Ends the waits that are satisfied; True unless all of them are quiet."""
+        cdef AckWaiter waiter
+        cdef bint has_called = False
+        cdef Py_ssize_t have
+        for waiter in list(self.waiters):
+            if waiter.links is not None and (have := self.count(waiter.offset)) >= waiter.count:
+                waiter.cancel()
+                has_called |= not waiter.is_quiet
+                waiter.callback(have)
+        return has_called
 
     cpdef int64_t acknowledged_by(self, Py_ssize_t count) except? -2:
         """The highest offset that `count` replicas have acknowledged; -1 if there are fewer."""
         cdef int64_t highest = -1
-        cdef Py_ssize_t found
-        cdef Link link, other
+        cdef Link link
         for link in self.by_id.values():
-            if link.is_online and link.ack_offset > highest:
-                found = 0
-                for other in self.by_id.values():
-                    found += other.is_online and other.ack_offset >= link.ack_offset
-                if found >= count:
-                    highest = link.ack_offset
+            if link.is_online and link.ack_offset > highest and self.count(link.ack_offset) >= count:
+                highest = link.ack_offset
         return highest
 
 
@@ -87,7 +128,7 @@ cdef class Sender:
     """
 
     def __init__(self, Links replicas not None, Stream stream not None, Clock clock not None, Counters stats not None):
-        self.replicas, self._stream, self._clock, self._stats = replicas, stream, clock, stats
+        self.replicas, self.stream, self._clock, self._stats = replicas, stream, clock, stats
 
     @property
     def offset_held(self):
@@ -99,10 +140,10 @@ cdef class Sender:
         cdef Link link
         cdef bytes data
         if (links.wants_ack or links.wants_synced_ack) and self._clock.steady() >= self.offset_held_until_ms:
-            if self._stream.is_produced:
-                self._stream.relay(_GETACK_SYNCED if links.wants_synced_ack else _GETACK)
+            if self.stream.is_produced:
+                self.stream.relay(_GETACK_SYNCED if links.wants_synced_ack else _GETACK)
             links.wants_ack = links.wants_synced_ack = False
-        data = self._stream.take()
+        data = self.stream.take()
         if not data:
             return
         for link in list(links.by_id.values()):
@@ -116,16 +157,16 @@ cdef class Sender:
                 link.client.write(data, len(data))
 
     cpdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset=-1) except -1:
-        """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk. True if others were told."""
+        """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk. True if services were called."""
         cdef Link link = self.replicas.by_id.get(client.id)
         if link is None or not client.is_replica:
             return False
         link.ack_offset, link.synced_offset = max(link.ack_offset, offset), max(link.synced_offset, synced_offset)
         link.ack_ms = self._clock.steady()
         self.confirmation.acknowledged()
-        if link.has_loaded and not link.starts_on_ack and not (
-            self.replicas.waiters or self.replicas.on_ack or self.has_too_few or self.confirmation.is_short
-        ):
-            return False
-        self.heard_from(link)
-        return True
+        cdef bint is_unusual = (
+            not link.has_loaded or link.starts_on_ack or len(self.replicas.on_ack) or self.has_too_few or self.confirmation.is_short
+        )
+        if is_unusual:
+            self.heard_from(link)
+        return (len(self.replicas.waiters) and self.replicas.end_waits()) or is_unusual

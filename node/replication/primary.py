@@ -26,7 +26,6 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.rdb.primitives import FieldExpiry
-from node.replication.acks import Acks
 from node.replication.confirmation import Confirmation
 from node.replication.links import Sender
 from node.replication.replicas import Replica, Replicas, State
@@ -34,7 +33,6 @@ from node.replication.stream import Stream
 from node.replication.transfer import Transfer
 
 _PING = [b"PING"]
-"""Asks replicas to fsync first. redis-server ignores the last argument and treats it as a plain GETACK."""
 
 Spawn = Callable[[Callable[[], Awaitable[None]]], bool]
 """Starts a task; False while none can be started (the node does not run yet)."""
@@ -84,7 +82,6 @@ class Primary(Sender):
         self._transfer: Transfer | None = None
         self._pinged_ms = clock.steady_ms
         self._alone_since_ms = clock.steady_ms
-        self.acks = Acks(self.replicas)
         self.confirmation = Confirmation(
             config,
             log,
@@ -313,7 +310,8 @@ class Primary(Sender):
             replica.has_loaded = True
             if replica.starts_on_ack:
                 replica.release()
-        self.acks.arrived()
+        for callback in tuple(self.replicas.on_ack):
+            callback()
         self.update_state()
 
     def closed(self, client: Client) -> None:

@@ -1,6 +1,6 @@
 """One replica as its primary sees it, and the collection of all of them.
 
-A replica is a client client that asked for the stream. It waits for a snapshot (`WAITING`), receives it
+A replica is a client that asked for the stream. It waits for a snapshot (`WAITING`), receives it
 (`LOADING`: changes after the snapshot point are buffered for it), and then receives the stream (`ONLINE`).
 After a snapshot with an end mark, the stream starts only with the replica's first acknowledgement:
 redis-server looks for the mark at the end of what it has read, so nothing may follow it directly.

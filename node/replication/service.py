@@ -18,7 +18,6 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers, next_second
-from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
 from node.config import table as directives
@@ -35,7 +34,7 @@ from node.replication.follower import Follower, FollowerDeps
 from node.replication.primary import Primary
 from node.replication.replicas import Replica, State
 from node.replication.stream import Stream
-from node.resp.encode import command, error, integer
+from node.resp.encode import command, error
 
 UNBLOCKED = error(
     b"UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
@@ -102,7 +101,7 @@ class Replication:
         self.follower = Follower(
             config, log, clock, stats, self.stream, databases, changes, policy, disposal,
             self._new_link_client,
-            clients.remove, self.primary.flush, settle, loading,
+            clients.remove, self.primary.flush, loading,
             self._update_guards, self._data_replaced, self.primary.drop_replicas, deps,
         )  # fmt: skip
         self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
@@ -264,8 +263,7 @@ class Replication:
 
         The replicas are asked at once. Returns a function that cancels the wait.
         """
-        waiter = self.primary.acks.wait(offset, count, callback)
-        return waiter.cancel
+        return self.primary.replicas.wait(offset, count, callback).cancel
 
     # Requests
 
@@ -305,15 +303,6 @@ class Replication:
         if replid is None or not self.primary.partial(client, replid, offset):
             self.primary.full(client, acknowledges=replid is not None)
 
-    def wait(self, client: Client, count: int, deadline_ms: int | None) -> bytes | Block:
-        """WAIT: blocks until `count` replicas have acknowledged all writes so far."""
-        offset, acks = self.stream.data_offset, self.primary.acks
-        have = acks.count(offset)
-        if have >= count or client.in_unit:
-            return integer(have)
-        waiter = acks.wait(offset, count, lambda have: self._clients.unblock(client, integer(have)))
-        return Block(b"wait", deadline_ms, lambda: integer(acks.count(offset)), waiter.cancel)
-
     def lagging(self) -> list[str]:
         """Replicas that have not acknowledged our last change, for a shutdown to wait for.
 
@@ -328,7 +317,7 @@ class Replication:
         ]
         if behind and offset != self._asked_offset:
             self._asked_offset = offset
-            self.primary.acks.ask()
+            self.primary.replicas.ask()
             self.primary.flush()
         return behind
 

@@ -108,6 +108,10 @@ class BufferedStream:
             return await self._receive(limit_bytes)
         return self._take(min(limit_bytes, len(self._buffer)))
 
+    def detach(self) -> tuple[trio.abc.Stream, bytes]:
+        """The underlying stream, and what was received from it but not read."""
+        return self._stream, self._take(len(self._buffer))
+
     def cut(self) -> None:
         """Cuts the connection from outside: all current and later reads and sends get ConnectionLost."""
         under = self._stream.transport_stream if isinstance(self._stream, trio.SSLStream) else self._stream

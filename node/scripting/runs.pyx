@@ -14,7 +14,7 @@ cimport cython
 from node.base.clock cimport now_ns
 from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, SAVE_FAILED, STALE as IS_STALE
 from node.client.modes cimport NO_SLOT
-from node.dispatch.checks cimport REJECTED
+from node.dispatch.checks cimport REJECTED, SERVED
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.buffer cimport close, reserve
 from node.engine.doubles cimport DOUBLE_BYTES_MAX
@@ -75,7 +75,7 @@ cdef class ScriptCalls(Commands):
         elif state & IS_STALE:
             raise CommandError(b"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.")
         elif state & OUT_OF_MEMORY:
-            run.is_full = self.deps.is_full()
+            run.is_full = True
         run.read_only = read_only
         return 0
 
@@ -99,7 +99,7 @@ cdef class ScriptCalls(Commands):
             )
         if state & FEW_REPLICAS:
             raise CommandError(b"NOREPLICAS Not enough good replicas to write.")
-        if state & OUT_OF_MEMORY and not flags & ALLOW_OOM and self.deps.is_full():
+        if state & OUT_OF_MEMORY and not flags & ALLOW_OOM:
             raise CommandError(b"OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'")
         return 0
 
@@ -197,7 +197,8 @@ cdef class ScriptCalls(Commands):
             return b"ERR Command '%b' in script attempted to access keys that don't hash to the same slot" % call.command.title
         if call.slot == NO_SLOT:
             return None
-        if not (<const char*> run.client.served)[call.slot] and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
+        cdef bint is_served = (<const char*> run.client.served)[call.slot] == SERVED
+        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
             return _in_script(call.error.start[:call.error.size], call.command)
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
             if run.slot != NO_SLOT and run.slot != call.slot:

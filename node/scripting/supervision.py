@@ -51,7 +51,6 @@ class ScriptDeps:
     is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
     forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
     may_run: Callable[[Client, Command, list[bytes]], bool]  # whether the client's user may run it
-    is_full: Callable[[], bool]  # checked while OUT_OF_MEMORY is set: whether memory really is full
 
 
 class Runs(ScriptCalls):

@@ -171,7 +171,7 @@ class Tls:
     def for_client(self, plain: socket.socket) -> TlsSocket:
         """Wraps a client connection accepted on tls-port."""
         assert self.contexts is not None, "a TLS port without TLS"
-        return TlsSocket(plain, self.contexts.clients, server_side=True)
+        return TlsSocket.over(plain, self.contexts.clients, server_side=True)
 
     def for_bus(self, plain: socket.socket, *, opened: bool) -> TlsSocket | None:
         """A bus link, `opened` by us or accepted; None when the bus is plain."""
@@ -179,7 +179,7 @@ class Tls:
         if contexts is None or not self._config[directives.TLS_CLUSTER]:
             return None
         context = contexts.outgoing if opened else contexts.bus
-        return TlsSocket(plain, context, server_side=not opened)
+        return TlsSocket.over(plain, context, server_side=not opened)
 
     def to_primary(self) -> TlsClient | None:
         """For connections of replication and of atomic slot migration; None when they are plain."""

@@ -15,13 +15,16 @@ Errors caused by the peer raise ConnectionAbortedError with OpenSSL's reason as 
 
 from __future__ import annotations
 
+import os
 import select
 import socket
 import ssl
 from contextlib import suppress
 from typing import Any
 
-from node.resp.stream import reason_of
+import trio
+
+from node.resp.stream import BufferedStream, reason_of
 
 RECEIVE_BYTES = 64 * 1024
 ENCRYPT_BYTES = 128 * 1024  # the most that one `send` encrypts and buffers
@@ -32,12 +35,19 @@ class TlsSocket:
 
     __slots__ = ("_begun_bytes", "_incoming", "_outgoing", "_socket", "ssl")
 
-    def __init__(self, plain: socket.socket, context: ssl.SSLContext, *, server_side: bool) -> None:
+    def __init__(
+        self, plain: socket.socket, session: ssl.SSLObject, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO
+    ) -> None:
         self._socket = plain
-        self._incoming = ssl.MemoryBIO()
-        self._outgoing = ssl.MemoryBIO()
-        self.ssl = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
+        self._incoming = incoming
+        self._outgoing = outgoing
+        self.ssl = session
         self._begun_bytes = 0  # bytes of the caller's data that are encrypted but not fully sent
+
+    @classmethod
+    def over(cls, plain: socket.socket, context: ssl.SSLContext, *, server_side: bool) -> TlsSocket:
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        return cls(plain, context.wrap_bio(incoming, outgoing, server_side=server_side), incoming, outgoing)
 
     def fileno(self) -> int:
         return self._socket.fileno()
@@ -146,6 +156,24 @@ class TlsSocket:
             with suppress(OSError):
                 self._push()
         self._socket.close()
+
+
+def take_over(connection: BufferedStream) -> tuple[socket.socket | TlsSocket, bytes]:
+    """A non-blocking socket that continues a connection of trio's, and the bytes that were not read yet.
+
+    Both must be closed. Trio has no public way to hand over a TLS session.
+    """
+    stream, unread = connection.detach()
+    under = stream.transport_stream if isinstance(stream, trio.SSLStream) else stream
+    assert isinstance(under, trio.SocketStream)
+    plain = socket.socket(fileno=os.dup(under.socket.fileno()))
+    plain.setblocking(False)
+    if not isinstance(stream, trio.SSLStream):
+        return plain, unread
+    with suppress(ssl.SSLError):  # OpenSSL raises a real error again on the next read
+        while more := stream._ssl_object.read(RECEIVE_BYTES):
+            unread += more
+    return TlsSocket(plain, stream._ssl_object, stream._incoming, stream._outgoing), unread
 
 
 def handshake_failure(error: ssl.SSLError) -> str:

@@ -42,12 +42,12 @@ def test_waitaof_times_out_and_tells_what_there_is(client: Any) -> None:
     node = client.node
     client.call("SET", "a", "1")
     node.loop.settle()
-    others = list(node.replication.primary.acks.on_ack)
+    others = list(node.replication.primary.replicas.on_ack)
     assert client.raw("WAITAOF", 1, 1, 100) is None
     assert client.session.blocked is not None
     node.timers.run_due(node.clock.steady_ms + 100)
     assert client.transport.sent == b"*2\r\n:1\r\n:0\r\n"
-    assert node.replication.primary.acks.on_ack == others
+    assert node.replication.primary.replicas.on_ack == others
 
 
 @pytest.mark.parametrize(

@@ -79,7 +79,7 @@ class TestOrder:
         client.raw("SET", "k", "v")
         reader.raw("GET", "k")
         client.raw("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", 1)
-        client.node.eviction.turn()
+        client.node.eviction.relieve()
         assert told(reader) == invalidate("k")
         assert reader.raw("GET", "k") == b"_\r\n"
 

@@ -19,7 +19,7 @@ VALUE = "x" * 1050
 
 @pytest.fixture
 def used(node, monkeypatch, nothing_waits):
-    """Memory is what keys and values take, and every look is due."""
+    """Memory is what keys and values take."""
 
     @functools.lru_cache(maxsize=1)
     def measured(_changes: int, _keys: int) -> int:
@@ -39,25 +39,21 @@ def used(node, monkeypatch, nothing_waits):
         used_bytes = bytes_now()
         return Usage(used_bytes, used_bytes)
 
-    monkeypatch.setattr(node.memory, "most_bytes", bytes_now)
+    monkeypatch.setattr(node.memory, "used_bytes", bytes_now)
     monkeypatch.setattr(node.memory, "look", look)
-    monkeypatch.setattr(module, "LOOK_S", 0.0)
-    monkeypatch.setattr(module, "QUIET_LOOK_S", 0.0)
-    monkeypatch.setattr(node.memory, "cost_s", 0.0)
     return bytes_now
 
 
 @pytest.fixture
 def limit(client, used):
-    """Sets limit and policy, and takes as many turns as it needs to obey."""
+    """Sets limit and policy, and runs as many slices as it takes to meet the limit."""
 
     def apply(limit_bytes: int, policy: str = "noeviction", **others: str) -> None:
         settings = {"maxmemory": str(limit_bytes), "maxmemory-policy": policy}
         settings |= {name.replace("_", "-"): value for name, value in others.items()}
         assert client.call("CONFIG", "SET", *[word for pair in settings.items() for word in pair]) == b"OK"
         for _ in range(200):
-            for wake in client.node.loop.before_turn:
-                wake()
+            client.node.eviction.relieve()
 
     return apply
 
@@ -87,20 +83,16 @@ def test_keys_without_deadline_stay_and_writers_are_refused(client, limit, polic
     limit(10 * KB, policy)
     assert client.call("DBSIZE") == 30
     assert client.error("SET", "k", "v") == OOM
-    assert client.node.server_state.flags == StateFlag.OUT_OF_MEMORY
+    assert client.node.server_state.flags == StateFlag.MAXMEMORY | StateFlag.OUT_OF_MEMORY
 
 
-def test_pages_that_stay_do_not_make_keys_go(client, limit, used, monkeypatch):
-    """They do not fall with the keys, so whoever went by them would evict without an end."""
-    fill(client, 50)
-    monkeypatch.setattr(client.node.memory, "most_bytes", lambda: 100 * KB - 1)
-    limit(100 * KB, "allkeys-lru")
-    monkeypatch.setattr(module, "LOOK_S", 60.0)
-    monkeypatch.setattr(module, "QUIET_LOOK_S", 60.0)
-    for number in range(10):
-        client.call("SET", f"k{number}", VALUE)
-        client.node.eviction.turn()
-    assert client.call("DBSIZE") == 50
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_the_limit_is_checked_before_each_command_of_a_pipeline(client, policy):
+    client.node.memory.started()
+    client.call("CONFIG", "SET", "maxmemory", 5 << 20, "maxmemory-policy", policy)
+    replies = client.feed(b"".join(b"SETBIT k%d 8000000 1\r\n" % number for number in range(50)))
+    assert 3 <= client.node.databases[0].count <= 6
+    assert (b"-OOM" in replies) == (policy == "noeviction")
 
 
 def test_the_longest_unused_go(client, limit, advance):
@@ -152,7 +144,7 @@ def test_a_write_passes_as_soon_as_there_is_room(client, limit):
     assert client.error("SET", "k", "v") == OOM
     client.call("DEL", *(f"k{number}" for number in range(20)))
     assert client.call("SET", "k", "v") == b"OK"
-    assert not client.node.server_state.flags
+    assert StateFlag.OUT_OF_MEMORY not in client.node.server_state
 
 
 def test_a_higher_limit_or_none_lets_writers_go_on(client, limit):
@@ -161,7 +153,7 @@ def test_a_higher_limit_or_none_lets_writers_go_on(client, limit):
     assert client.error("SET", "k", "v") == OOM
     limit(0)
     assert client.call("SET", "k", "v") == b"OK"
-    assert client.node.eviction.turn not in client.node.loop.before_turn
+    assert not client.node.server_state.flags
 
 
 def test_a_transaction_is_refused_while_queueing_and_at_exec(client, limit, new_client):
@@ -270,11 +262,11 @@ def test_a_lowered_limit_is_obeyed_in_slices(client, used, monkeypatch):
     monkeypatch.setattr(client.node.eviction, "_later", lambda ms, _work: later.append(ms))
     client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 100 * KB)
     client.node.eviction._goes_on = False
-    client.node.eviction.turn()
-    assert 3000 - 3 * module._BATCH_KEYS < client.call("DBSIZE") < 3000
+    client.node.eviction.relieve()
+    assert 3000 - 3 * module._BATCH_KEYS < client.node.databases[0].count < 3000
     assert later[-1] == module.GO_ON_MS
     client.call("CONFIG", "SET", "maxmemory-eviction-tenacity", 100)
-    client.node.eviction.turn()
+    client.node.eviction.relieve()
     assert used() <= 100 * KB
 
 
@@ -286,7 +278,7 @@ def test_what_writers_add_is_made_up_for_at_once(client, limit, used, monkeypatc
     for _ in range(10):
         for number in range(300):
             client.call("SET", f"{_}:{number}", VALUE)
-        client.node.eviction.turn()
+        client.node.eviction.relieve()
         assert used() < 320 * KB
 
 
@@ -309,8 +301,8 @@ def test_garbage_of_scripts_evicts_nothing(client, monkeypatch):
         for _ in range(3):
             script = "local t = {} for i = 1, 100000 do t[i] = 'text ' .. i end return #t"
             assert client.call("EVAL", script, 0) == 100_000
-            client.node.eviction._looked_s = 0.0
-            client.node.eviction.turn()
+            client.node.memory.look()
+            client.node.eviction.relieve()
             assert client.call("SET", "other", "v") == b"OK"
     assert client.call("DBSIZE") == 2
     assert client.node.scripting.memory_bytes() > 0

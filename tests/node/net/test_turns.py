@@ -44,10 +44,14 @@ def _answered(clients: list[socket.socket]) -> int:
     return answers
 
 
-def _outlast_the_slice() -> None:
-    end_s = time.monotonic() + 0.005
-    while time.monotonic() <= end_s:
-        pass
+def _make_every_call_outlast_the_slice(node: Node) -> None:
+    def spin(*_: object) -> None:
+        end_s = time.monotonic() + 0.005
+        while time.monotonic() <= end_s:
+            pass
+
+    node.timing.on_slow.append(spin)
+    node.dispatcher.execute(node.new_client(0), [b"CONFIG", b"SET", b"slowlog-log-slower-than", b"0"])
 
 
 def test_before_sleep_runs_only_after_a_turn_in_which_python_ran(node: Any, clients: Any) -> None:
@@ -69,7 +73,7 @@ def test_before_sleep_runs_only_after_a_turn_in_which_python_ran(node: Any, clie
 
 
 def test_clients_that_did_not_fit_in_a_slice_are_served_first_in_the_next(node: Any, clients: Any) -> None:
-    node.loop.before_turn.append(_outlast_the_slice)
+    _make_every_call_outlast_the_slice(node)
     for client in clients:
         client.send(GET)
     served = []
@@ -84,12 +88,13 @@ def test_clients_that_did_not_fit_in_a_slice_are_served_first_in_the_next(node: 
 def test_one_client_who_sends_without_end_does_not_take_trios_time(node: Any, clients: Any) -> None:
     turns: list[None] = []
 
-    def send_more() -> None:
+    def send_more(*_: object) -> None:
         turns.append(None)
         if len(turns) < 10:
             clients[0].send(GET)
 
-    node.loop.before_turn.extend([send_more, _outlast_the_slice])
+    _make_every_call_outlast_the_slice(node)
+    node.timing.on_slow.append(send_more)
     clients[0].send(GET)
     assert node.loop.run_turns() == 1
     assert len(turns) == 1

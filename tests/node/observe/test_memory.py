@@ -78,8 +78,7 @@ def test_the_program_is_not_counted(monkeypatch):
     monkeypatch.setattr(memory, "usage", lambda: Usage(26 * MB, 50 * MB, 37 * MB))
     assert watch.look() == Usage(6 * MB, 50 * MB, 37 * MB)
     assert watch.beside_bytes == 31 * MB
-    monkeypatch.setattr(memory, "private_bytes", lambda: 45 * MB)
-    assert watch.most_bytes() == 29 * MB  # with 8 for buffers that nobody has touched
+    assert watch.used_bytes() == pytest.approx(6 * MB, abs=MB / 10)
 
 
 def test_the_heap_of_lua_is_not_counted(client):

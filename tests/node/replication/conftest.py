@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
@@ -85,17 +87,19 @@ def replica(new_replica: Callable[[], HandReplica]) -> HandReplica:
 class HandPrimary:
     """The other end of every connection the node makes; each is accepted, or refused while `is_down`."""
 
-    def __init__(self) -> None:
+    def __init__(self, sockets: ExitStack) -> None:
+        self._sockets = sockets
         self.is_down = False
         self.attempts: list[float] = []
-        self._send, self._accepted = trio.open_memory_channel[trio.StapledStream](100)
+        self._send, self._accepted = trio.open_memory_channel[trio.SocketStream](100)
 
     async def connect(self, host: str, port: int, **_: object) -> BufferedStream:
         self.attempts.append(trio.current_time())
         await trio.lowlevel.checkpoint()
         if self.is_down:
             raise ConnectError(f"{host}:{port}", "connection refused")
-        ours, theirs = trio.testing.memory_stream_pair()
+        pair = map(self._sockets.enter_context, socket.socketpair())
+        ours, theirs = (trio.SocketStream(trio.socket.from_stdlib_socket(each)) for each in pair)
         self._send.send_nowait(ours)
         return BufferedStream(theirs, f"{host}:{port}")
 
@@ -106,7 +110,7 @@ class HandPrimary:
 class Conversation:
     """One connection, from the primary's side."""
 
-    def __init__(self, stream: trio.StapledStream) -> None:
+    def __init__(self, stream: trio.SocketStream) -> None:
         self._raw = stream
         self.stream = BufferedStream(stream, "replica")
 
@@ -181,9 +185,18 @@ def _stored() -> Callable[..., dict[bytes, Any]]:
 
 
 @pytest.fixture
-async def primary(node: Node, monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery) -> HandPrimary:
-    hand = HandPrimary()
+def sockets() -> Iterator[ExitStack]:
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+async def primary(
+    node: Node, monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery, sockets: ExitStack
+) -> HandPrimary:
+    hand = HandPrimary(sockets)
     monkeypatch.setattr(follower, "connect", hand.connect)
+    nursery.start_soon(node.loop.run)
     nursery.start_soon(node.replication.run)
     await trio.testing.wait_all_tasks_blocked()
     return hand

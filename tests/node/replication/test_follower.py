@@ -13,7 +13,7 @@ import trio.testing
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
-from node.replication import apply, load
+from node.replication import load
 from node.replication.follower import LinkState
 from node.resp.client import encode_command
 from node.resp.stream import LinkError
@@ -47,10 +47,10 @@ TRANSACTION = [["MULTI"], ["SET", "a", "1"], ["LPUSH", "l", "x"], ["EXEC"]]
 
 @pytest.mark.parametrize("piece", [1, 7, 1000])
 async def test_a_transaction_is_applied_and_counted_whole(
-    node: Node, linked: Any, monkeypatch: pytest.MonkeyPatch, piece: int, stored: Any
+    node: Node, linked: Any, piece: int, stored: Any
 ) -> None:
     """However its bytes come and its slices are cut, nobody sees half of it, nor an offset inside of it."""
-    monkeypatch.setattr(apply, "SLICE_S", -1.0)
+    node.replication.follower.applier.slice_ns = -1
     wire = b"".join(map(encode_command, [["SET", "a", "0"], *TRANSACTION]))
     first = 1000 + len(encode_command(["SET", "a", "0"]))
     for at in range(0, len(wire), piece):
@@ -108,11 +108,9 @@ async def test_what_a_transaction_changes_touches_our_clients_watches(linked: An
     assert client.raw("EXEC") == b"*-1\r\n"
 
 
-async def test_long_pieces_are_applied_in_slices(
-    node: Node, linked: Any, monkeypatch: pytest.MonkeyPatch, stored: Any
-) -> None:
+async def test_long_pieces_are_applied_in_slices(node: Node, linked: Any, stored: Any) -> None:
     """Other tasks get their turn in between, and see an offset that fits the data."""
-    monkeypatch.setattr(apply, "SLICE_S", -1.0)
+    node.replication.follower.applier.slice_ns = -1
     one = encode_command(["SET", "n", "00"])
     seen: set[int] = set()
     async with trio.open_nursery() as nursery:
@@ -151,7 +149,8 @@ async def test_a_primary_that_counts_as_failed_hears_of_nothing(
 ) -> None:
     """Who is elected in its place may lack what we have: see gossip.completeness."""
     is_well = False
-    node.replication.follower.deps.may_acknowledge = lambda: is_well
+    applier = node.replication.follower.applier
+    applier._deps = applier._deps._replace(may_acknowledge=lambda: is_well)
     start = trio.current_time()
     with trio.move_on_after(10) as patience:
         await linked.acknowledged()
@@ -267,11 +266,9 @@ async def test_own_replicas_must_ask_again_after_a_full_synchronisation(
 # --- Orders
 
 
-async def test_not_one_more_command_after_a_promotion(
-    node: Node, linked: Any, monkeypatch: pytest.MonkeyPatch, stored: Any
-) -> None:
+async def test_not_one_more_command_after_a_promotion(node: Node, linked: Any, stored: Any) -> None:
     """Even what has been received is not applied: the new primary's history begins at its offset."""
-    monkeypatch.setattr(apply, "SLICE_S", -1.0)
+    node.replication.follower.applier.slice_ns = -1
     one = encode_command(["SET", "n", "00"])
     await linked.say(b"".join(encode_command(["SET", "n", f"{n:02}"]) for n in range(64)))
     with trio.fail_after(5):

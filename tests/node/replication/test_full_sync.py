@@ -58,8 +58,8 @@ async def test_loads_a_snapshot_however_it_is_cut(
     head = b"$EOF:%b\r\n" % MARK if marked else b"$%d\r\n" % len(snapshot)
     wire = b"\n\n+FULLRESYNC %b 1000\r\n\n\n" % REPLID + head + snapshot + (MARK if marked else b"")
     for at in range(0, len(wire), piece):
-        await conversation.say(wire[at : at + piece])
         assert not node.replication.link_up
+        await conversation.say(wire[at : at + piece])
     assert await conversation.acknowledged() == 1000
     assert stored(node) == {b"k": b"v", b"n": 5, b"long": b"x" * 3000}
     assert stored(node, 1) == {b"three": 1} or stored(node, 1) == {b"three": b"1"}

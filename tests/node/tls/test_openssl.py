@@ -62,7 +62,7 @@ def client(new_peer: Any, certificates: Path, request: pytest.FixtureRequest) ->
     for each in (theirs, ours):
         each.setblocking(False)
         each.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)
-    secured = TlsSocket(ours, context, server_side=True)
+    secured = TlsSocket.over(ours, context, server_side=True)
     trusting = ssl.create_default_context(cafile=str(certificates / "ca.crt"))
     with trusting.wrap_socket(theirs, do_handshake_on_connect=False, server_hostname="node.example") as tls:
         while True:

@@ -1,0 +1,21 @@
+from socket import socket as Socket  # noqa: N812
+
+from node.client.client import Client
+from node.dispatch.dispatcher import Dispatcher
+from node.keyspace.database import Policy
+from node.replication.stream import Stream
+from node.tls.socket import TlsSocket
+
+class StreamReader:
+    client: Client
+    socket: Socket | TlsSocket
+    last_io_ms: int
+    slice_ns: int
+    is_awaited: bool
+    long_restore: list[bytes] | None
+    read_offset: int
+    def __init__(self, client: Client, stream: Stream, policy: Policy, dispatcher: Dispatcher) -> None: ...
+    def readable(self) -> bool: ...
+    def append(self, data: bytes) -> None: ...
+    def run(self) -> bool: ...
+    def count_all(self) -> None: ...
