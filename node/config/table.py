@@ -706,7 +706,7 @@ CLUSTER_SLOT_MIGRATION_HANDOFF_MAX_LAG_BYTES = memory(
 CLUSTER_SLOT_MIGRATION_SYNC_BUFFER_DRAIN_TIMEOUT = integer(
     "cluster-slot-migration-sync-buffer-drain-timeout",
     60_000,
-    "Milliseconds the target of a slot import has to catch up; at least twice the time its snapshot took.",
+    "Milliseconds the target of a slot migration has to catch up; at least twice its snapshot's time.",
     high=LONG_MAX,
     hidden=True,
 )

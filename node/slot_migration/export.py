@@ -8,12 +8,10 @@
 number of keys is written inline). From that moment, changes to the slots are buffered; they follow the
 snapshot. Only one snapshot is made at a time.
 
-*Convergence.* The source sends a probe, which the target echoes once it has applied everything before it. The
-round trip shows how long a pause would last. When it is short enough (5 % of slot-migration-max-pause), or
-stops shrinking, writes to the slots are paused and PAUSED is sent. If the target does not ask for the slots
-in time, writes resume, RESUMED is sent, and another pause follows, after a shorter interval each time. During
-a pause the target's lag only shrinks. So a client that writes at full speed is slowed down until the lag fits
-into one pause.
+*Convergence.* Writers that outrun the target are slowed down (`node.slot_migration.throttle`). The source
+puts probes between the changes, and the target echoes each once it has applied everything before it. When the
+backlog is small, writes to the slots are paused and PAUSED is sent. If the target does not ask for the slots
+in time, writes resume, RESUMED is sent, and another pause follows, after a shorter interval each time.
 
 *Hand-over.* The grant is the point of no return: once the target has it, only one of the two nodes may accept
 a write. It is valid for `good_ms` after the target's request, which preceded it. So `good_ms` after the grant
@@ -37,10 +35,10 @@ reads wait too. The possible outcomes:
   our replica learns it; if not, the import fails when the link breaks. After a restart we learn of the claim
   before we serve (`gossip.confirmation`).
 
-A Valkey target has no probes, rounds or DECLINED, and its grant does not expire. The pause starts when at
-most slot-migration-max-failover-repl-bytes are unsent. It cannot be repeated, so it may last as long as with
-a Valkey source: twice cluster-manual-failover-timeout. After that the migration fails. We wait two seconds
-before we ask such a target who owns the slots.
+A Valkey target has no probes, rounds or DECLINED, and its grant does not expire. Changes count as applied
+once they are sent. The pause starts when at most slot-migration-max-failover-repl-bytes are unsent. It cannot
+be repeated, so it may last as long as with a Valkey source: twice cluster-manual-failover-timeout. After that
+the migration fails. We wait two seconds before we ask such a target who owns the slots.
 
 Source: src/cluster_migrateslots.c of Valkey 9, for the protocol and the texts of failures.
 """
@@ -65,13 +63,12 @@ from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.peers import Peers
+from node.slot_migration.throttle import Throttle
 
 CONNECT_TIMEOUT_S = 5.0
 SEND_BYTES = 256 * 1024
-PROBE_S = 0.05
-PROBES_MAX = 100
-SOON_SHARE = 0.05  # of the maximum pause: a probe that returns this fast is the last one
-GAIN = 0.8  # probing continues only while each round trip is at most this fraction of the last
+PROBE_BYTES = 64 * 1024  # of changes between two probes; a pause may start with such a backlog
+PREVENTED_S = 0.05
 RETRY_S = 0.05  # between two pauses, halved each time
 RETRY_MIN_S = 0.005
 TURNS_BETWEEN = 3  # turns that clients get between two pauses, however busy the machine is
@@ -132,6 +129,8 @@ class Surroundings(Protocol):
     def export_ended(self, export: Export) -> None: ...
     def hold(self, slots: SlotSet, *, reads: bool) -> None: ...
     def release(self, slots: SlotSet) -> None: ...
+    def throttle(self, slots: SlotSet) -> None: ...
+    def unthrottle(self, slots: SlotSet) -> None: ...
     def config_epoch(self) -> int: ...
     def grants_changed(self) -> None: ...
     async def is_alone_owner(self, export: Export) -> bool: ...
@@ -157,7 +156,8 @@ class Export:
         self._hear: Callable[[], Awaitable[list[list[bytes]]]]
         self._peer_is_ours = False
         self._round = 0
-        self._echo = 0
+        self._throttle = Throttle(self._hold_writers, lambda: node.unthrottle(job.slots), node.buffer_limit)
+        self._probed_bytes = 0  # the offset in the last probe
         self._closed_ms = 0.0  # when the current pause started
         self._granted_ms = 0.0
         self._good_ms = 0.0
@@ -176,6 +176,23 @@ class Export:
 
     def feed(self, data: bytes) -> None:
         """Queues an encoded change to the migrating slots."""
+        self._append(data)
+        self._throttle.fed(len(data))
+        if self._throttle.fed_bytes - self._probed_bytes >= PROBE_BYTES:
+            self._probe()
+
+    def _probe(self) -> None:
+        """Asks the target to report when it has applied the changes so far."""
+        if self._peer_is_ours:
+            self._probed_bytes = self._throttle.fed_bytes
+            self._append(protocol.message(b"ACK", b"%d" % self._probed_bytes))
+
+    def _hold_writers(self) -> None:
+        if not self.job.ended:
+            self._node.throttle(self.job.slots)
+            self._probe()
+
+    def _append(self, data: bytes) -> None:
         if self._held_back is not None:
             self._held_back.append(data)
             self._held_bytes += len(data)
@@ -254,6 +271,7 @@ class Export:
         try:
             link = await self._open()
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._throttle.run)
                 for task in (self._read, self._watch_target, self._send):
                     nursery.start_soon(self._until_failure, task, link, nursery.cancel_scope)
         finally:
@@ -364,7 +382,14 @@ class Export:
             for at in range(0, len(data), SEND_BYTES):
                 await link.send(data[at : at + SEND_BYTES])
                 self._queued_bytes -= min(SEND_BYTES, len(data) - at)
+                self._note_sent()
+                self._move_on()
             self._count_sent(len(data))
+
+    def _note_sent(self) -> None:
+        """A Valkey target does not report what it has applied, so a full socket is the only sign of lag."""
+        if not self._peer_is_ours:
+            self._throttle.applied(self._throttle.fed_bytes - self._queued_bytes)
 
     def _count_sent(self, size: int) -> None:
         self.job.sent_bytes += size
@@ -403,7 +428,7 @@ class Export:
         self._note_contact()
         state = self.job.state
         if self.job.ended or word == b"ACK":
-            self._echo = max(self._echo, (parse_integer(rest[0]) or 0) if rest else 0)
+            self._throttle.applied((parse_integer(rest[0]) or 0) if rest else 0)
         elif word == b"CAPA":
             self._peer_is_ours |= protocol.CAPABILITY in rest
             return
@@ -453,12 +478,10 @@ class Export:
     # The hand-over
 
     async def _hand_over(self, _link: Link) -> None:
-        await self._until(lambda: self.job.state is State.WAITING_TO_PAUSE)
+        allowed_ms = await self._snapshot_loaded()
         interval_s = RETRY_S
-        while self._node.prevent_pause:
-            await trio.sleep(PROBE_S)
-        await (self._catch_up() if self._peer_is_ours else self._drain())
         for _ in range(PAUSES_MAX):
+            await self._catch_up(allowed_ms)
             self._pause()
             await self._until(lambda: self.job.state is not State.PAUSED, self._ask_within_ms() / 1000)
             if self.job.state is State.PAUSED:
@@ -480,25 +503,26 @@ class Export:
             while not condition() and not self.job.ended:
                 await self._moved.wait()
 
-    async def _catch_up(self) -> None:
-        """Sends probes until one returns fast enough, or hardly faster than the one before."""
-        last_ms = math.inf
-        for number in range(1, PROBES_MAX):
-            sent_ms = self._node.now_ms()
-            self._queue_up(protocol.message(b"ACK", b"%d" % number))
-            await self._until(lambda: self._echo >= number)  # noqa: B023  awaited here
-            took_ms = self._node.now_ms() - sent_ms
-            few = self._queued_bytes <= self._node.unsent_max_bytes()
-            soon = took_ms <= self._node.max_pause_ms() * SOON_SHARE and few
-            if self.job.ended or soon or took_ms > GAIN * last_ms:
-                return
-            last_ms = took_ms
-            await trio.sleep(max(0.0, PROBE_S - took_ms / 1000))
+    async def _snapshot_loaded(self) -> float:
+        """Waits until the target has loaded the snapshot; returns the milliseconds it has to catch up."""
+        await self._until(lambda: self.job.state is State.WAITING_TO_PAUSE)
+        self._throttle.has_snapshot = True
+        allowed_ms = max(self._node.catch_up_ms(), 2 * (self._node.now_ms() - self._started_ms))
+        while self._node.prevent_pause:
+            await trio.sleep(PREVENTED_S)
+        return allowed_ms
 
-    async def _drain(self) -> None:
-        """Waits until few enough bytes are unsent."""
-        while self._queued_bytes > self._node.unsent_max_bytes() and not self.job.ended:
-            await trio.sleep(PROBE_S / 10)
+    async def _catch_up(self, allowed_ms: float) -> None:
+        """Waits until a pause can drain the backlog, or the migration has ended. Raises Failed."""
+        self._probe()
+        await self._until(self._has_caught_up, allowed_ms / 1000)
+        if not self.job.ended and not self._has_caught_up():
+            raise Failed("The target did not catch up with the changes in time")
+
+    def _has_caught_up(self) -> bool:
+        if self._peer_is_ours and self._throttle.backlog_bytes > PROBE_BYTES:
+            return False
+        return self._queued_bytes <= self._node.unsent_max_bytes()
 
     def _pause(self) -> None:
         if self.job.ended:

@@ -15,7 +15,8 @@ Each message is an array of bulk strings; the target sends its own in place of r
 CAPA but defines no capability yet. It ignores unknown capabilities, and the extra arguments that we add to
 some subcommands. An end that has received `shoal-1` from the other may use
 
-    … ACK <n>                       a probe, which the target echoes when it has applied all before it
+    … ACK <n>                       a probe, which the target echoes when it has applied all before it;
+                                    <n> is the size of the changes so far
     … PAUSED <round>                and REQUEST-FAILOVER <round>: which pause is meant
     … FAILOVER-GRANTED <round> <ms> <epoch>
                                     valid only for <ms> after the request, and only with a config epoch

@@ -19,15 +19,7 @@ import trio
 from node.base.integers import parse_integer
 from node.resp.encode import command
 from node.slot_migration.channel import Channel
-from node.slot_migration.export import (
-    FOREIGN_GRANT_MS,
-    PROBE_S,
-    Export,
-    Failed,
-    Link,
-    Surroundings,
-    send_in_time,
-)
+from node.slot_migration.export import FOREIGN_GRANT_MS, Export, Failed, Link, Surroundings, send_in_time
 from node.slot_migration.job import Job, State
 
 
@@ -40,7 +32,6 @@ class PulledExport(Export):
         self._functions = functions
         self._second: Channel | None = None
         self._second_came = trio.Event()
-        self._fed_bytes = self._applied_bytes = 0
         self._skipped_before = 0
         self._hear = channel.hear
 
@@ -89,14 +80,13 @@ class PulledExport(Export):
     def _give_sign(self) -> None:
         """Sends no keep-alive: this stream carries only changes, and silence means that there are none."""
 
-    def _queue_up(self, data: bytes) -> None:
-        self._fed_bytes += len(data)
-        super()._queue_up(data)
+    def _note_sent(self) -> None:
+        """Does nothing: the target reports what it has applied."""
 
     def _heard(self, word: bytes, rest: list[bytes]) -> None:
         self._note_contact()
         if word == b"ACK" and len(rest) == 2:
-            self._applied_bytes = max(self._applied_bytes, parse_integer(rest[1]) or 0)
+            self._throttle.applied(parse_integer(rest[1]) or 0)
             if rest[0].lower() == b"wait-stream-eof" and self.job.state is State.STREAMING:
                 self._to(State.WAITING_TO_PAUSE)
         elif word == b"FAIL":
@@ -106,21 +96,16 @@ class PulledExport(Export):
         self._move_on()
 
     def _has_caught_up(self) -> bool:
-        return self._fed_bytes - self._applied_bytes <= self._node.lag_max_bytes()
+        return self._throttle.backlog_bytes <= self._node.lag_max_bytes()
 
     async def _hand_over(self, _link: Link) -> None:
-        await self._until(lambda: self.job.state is State.WAITING_TO_PAUSE)
-        allowed_ms = max(self._node.catch_up_ms(), 2 * (self._node.now_ms() - self._started_ms))
-        while self._node.prevent_pause:
-            await trio.sleep(PROBE_S)
+        allowed_ms = await self._snapshot_loaded()
         skipped = await self._node.peers.skipped_commands(self.job.target) - self._skipped_before
         if skipped > 0:
             raise Failed(f"The target could not run {skipped} of the commands that it was sent: see its log")
-        await self._until(self._has_caught_up, allowed_ms / 1000)
+        await self._catch_up(allowed_ms)
         if self.job.ended:
             return
-        if not self._has_caught_up():
-            raise Failed("The target did not catch up with the changes in time")
         self._closed_ms = self._node.now_ms()
         self.job.pauses += 1
         self._grant(FOREIGN_GRANT_MS, b"STREAM-EOF")

@@ -3,6 +3,9 @@
 At first only writes wait, so that the remaining changes can be sent. Once the target may have taken over,
 reads wait too, since it may have changed the data. A keyless request that may write (a script) also waits.
 Only requests for these slots are checked (`ServerState.hold_slot`).
+
+Writes to a *throttled* slot wait here too (`node.slot_migration.throttle`). Its data may still change, so
+keyless requests and eviction go on.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ class SlotGate:
         self._server_state = server_state
         self._end_block = end_block
         self._held: dict[int, bool] = {}  # slot → whether reads wait too
+        self._throttled: set[int] = set()
         self._waiting: list[Client] = []
 
     @property
@@ -48,8 +52,23 @@ class SlotGate:
             if self._held.pop(slot, None) is not None:
                 self._server_state.release_slot(slot)
                 found = True
-        if not found:
-            return
+        if found:
+            self._wake()
+
+    def throttle(self, slots: SlotSet) -> None:
+        """Holds writes to these slots, independently of `close` and `open`."""
+        for slot in set(slots) - self._throttled:
+            self._server_state.hold_slot(slot)
+            self._throttled.add(slot)
+
+    def unthrottle(self, slots: SlotSet) -> None:
+        """Ends `throttle`, and lets all waiting clients retry."""
+        for slot in self._throttled.intersection(slots):
+            self._server_state.release_slot(slot)
+            self._throttled.remove(slot)
+        self._wake()
+
+    def _wake(self) -> None:
         waiting, self._waiting = self._waiting, []
         for client in waiting:
             self._end_block(client)
@@ -58,14 +77,15 @@ class SlotGate:
     def check(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
         """A Block if the request has to wait."""
         held = self._held
-        if not held:
+        if not held and not self._throttled:
             return None
         writes = bool(command.flags & _MAY_WRITE)
         if (key := _first_key(command, argv)) is not None:
-            reads = held.get(key_slot(key))
+            slot = key_slot(key)
+            reads = held.get(slot, False if slot in self._throttled else None)
             if reads is None or not (reads or writes):
                 return None
-        elif not writes:
+        elif not (writes and held):
             return None
         self._waiting.append(client)
         return Block(

@@ -247,6 +247,7 @@ class Source:
         self._cluster.core.slots_stay(export.job.slots)
         self.grants_changed()
         self._gate.open(export.job.slots)
+        self._gate.unthrottle(export.job.slots)
         self._deps.after(0, self._rest)  # the timer also resumes the waiting clients
 
     def _rest(self) -> None:
@@ -259,6 +260,13 @@ class Source:
 
     def release(self, slots: SlotSet) -> None:
         self._gate.open(slots)
+        self._deps.settle()
+
+    def throttle(self, slots: SlotSet) -> None:
+        self._gate.throttle(slots)
+
+    def unthrottle(self, slots: SlotSet) -> None:
+        self._gate.unthrottle(slots)
         self._deps.settle()
 
     # Grants

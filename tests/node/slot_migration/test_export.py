@@ -22,6 +22,7 @@ from node.slot_migration.job import Job, State
 from node.slot_migration.protocol import message
 
 SLOTS = SlotSet([1, 2, 3])
+LARGE = encode([b"SET", b"large", b"v" * 300_000])
 
 
 class FakeSnapshot:
@@ -68,6 +69,9 @@ class FakeNode:
     def unsent_max_bytes(self) -> int:
         return self.unsent
 
+    def catch_up_ms(self) -> int:
+        return 60_000
+
     def buffer_limit(self) -> BufferLimit:
         return self.limit
 
@@ -95,6 +99,12 @@ class FakeNode:
 
     def release(self, _slots: SlotSet) -> None:
         self.did.append("release")
+
+    def throttle(self, _slots: SlotSet) -> None:
+        self.did.append("throttle")
+
+    def unthrottle(self, _slots: SlotSet) -> None:
+        self.did.append("unthrottle")
 
     async def owned_by_target(self, _export: Export) -> bool | None:
         return self.theirs.pop(0) if self.theirs else None
@@ -287,6 +297,43 @@ async def test_with_valkey_a_pause_that_is_too_long_ends_the_migration(
     await source.play(target)
     assert (source.job.state, source.job.message) == (State.FAILED, "Timed out before streaming completed")
     assert source.held[-1] == "ended"
+
+
+async def test_the_pause_waits_until_the_target_has_applied_the_backlog(
+    source: Source, autojump_clock: Any
+) -> None:
+    """The pause begins before the throttled writers are released, or they would refill the backlog."""
+
+    async def target(peer: Peer) -> None:
+        await peer.greet(ours=True)
+        await trio.testing.wait_all_tasks_blocked()
+        source.fake.prevent_pause = True
+        await peer.say(b"REQUEST-PAUSE")
+        await trio.testing.wait_all_tasks_blocked()
+        source.export.feed(LARGE)
+        source.fake.prevent_pause = False
+        await trio.sleep(0.5)
+        assert source.held == ["throttle"]
+        await peer.expect(b"SET", b"large")
+        await peer.expect(b"PAUSED", b"1")
+        await trio.testing.wait_all_tasks_blocked()
+        assert source.held == ["throttle", "hold writes", "unthrottle"]
+        source.export.end(State.CANCELLED)
+
+    await source.play(target)
+
+
+async def test_a_target_that_hangs_while_writers_wait_times_out(source: Source, autojump_clock: Any) -> None:
+    async def target(peer: Peer) -> None:
+        await peer.greet(ours=True)
+        source.export.feed(LARGE)
+        await peer.say(b"REQUEST-PAUSE")
+        await trio.testing.wait_all_tasks_blocked()
+        source.export.feed(LARGE)
+
+    await source.play(target)
+    assert source.job.message == "Timed out after too long with no interaction"
+    assert source.held == ["throttle", "unthrottle", "ended"]
 
 
 async def test_a_declined_grant_is_followed_by_another_pause(source: Source, autojump_clock: Any) -> None:

@@ -69,6 +69,28 @@ def test_a_waiting_request_runs_when_the_slots_are_open(node: Node, gate: SlotGa
     assert StateFlag.SLOTS_HELD not in node.server_state
 
 
+def test_only_writes_to_throttled_slots_wait(node: Node, gate: SlotGate, client: Any) -> None:
+    gate.throttle(SLOTS)
+    assert not gate.is_on, "eviction goes on"
+    assert client.raw("GET", KEY) == b"$-1\r\n"
+    assert client.raw("SET", OTHER, "v") == b"+OK\r\n"
+    assert client.raw("PUBLISH", "channel", "v") == b":0\r\n"
+    assert client.raw("SET", KEY, "v") is None
+    gate.unthrottle(SLOTS)
+    assert client.transport.sent == b"+OK\r\n"
+    assert StateFlag.SLOTS_HELD not in node.server_state
+
+
+def test_the_end_of_throttling_does_not_end_a_pause(gate: SlotGate, client: Any) -> None:
+    gate.throttle(SLOTS)
+    assert client.raw("SET", KEY, "v") is None
+    gate.close(SLOTS, reads=False)
+    gate.unthrottle(SLOTS)
+    assert client.transport.sent == b""
+    gate.open(SLOTS)
+    assert client.transport.sent == b"+OK\r\n"
+
+
 def test_a_client_that_goes_away_is_forgotten(node: Node, gate: SlotGate, client: Any) -> None:
     gate.close(SLOTS, reads=False)
     assert client.raw("SET", KEY, "v") is None

@@ -109,6 +109,12 @@ class FakeNode:
     def hold(self, _slots: SlotSet, *, reads: bool) -> None:
         self.did.append("hold all" if reads else "hold writes")
 
+    def throttle(self, _slots: SlotSet) -> None:
+        self.did.append("throttle")
+
+    def unthrottle(self, _slots: SlotSet) -> None:
+        self.did.append("unthrottle")
+
     async def skipped_commands(self, _target: str) -> int:
         return 0
 
@@ -191,6 +197,20 @@ async def test_a_target_that_lags_behind_is_waited_for(source: Source, autojump_
         await source.main.say(b"ACK", b"wait-stream-eof", b"%d" % (len(CHANGE) * 90_000))
         await source.until(State.GRANTED)
         source.export.taken_over()
+
+
+async def test_writers_wait_for_the_targets_acknowledgement(source: Source, autojump_clock: Any) -> None:
+    async with trio.open_nursery() as nursery:
+        await stream_a_backlog(source, nursery)
+        await source.main.say(b"ACK", b"wait-stream-eof", b"0")
+        await trio.sleep(0.1)
+        source.export.feed(CHANGE * 20_000)
+        await trio.sleep(0.1)
+        assert source.fake.did == ["throttle"]
+        await source.main.say(b"ACK", b"wait-stream-eof", b"%d" % (len(CHANGE) * 40_000))
+        await trio.sleep(0.1)
+        assert source.fake.did == ["throttle", "unthrottle"]
+        source.export.end(State.CANCELLED)
 
 
 async def test_a_target_that_never_catches_up_is_given_up(source: Source, autojump_clock: Any) -> None:
