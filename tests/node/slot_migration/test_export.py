@@ -245,6 +245,28 @@ async def test_a_grant_to_a_target_of_ours(source: Source, autojump_clock: Any) 
     assert source.job.state is State.SUCCESS
 
 
+@pytest.mark.parametrize(("asked_ms", "claimed_ms"), [(10, 15), (59, 99), (59, 154)])
+async def test_a_grant_expires_at_the_maximum_pause_but_the_pause_lasts_until_the_claim(
+    source: Source, autojump_clock: Any, asked_ms: int, claimed_ms: int
+) -> None:
+    """The target may have used the grant in time, so writes cannot resume while its claim is on the way."""
+
+    async def target(peer: Peer) -> None:
+        await peer.greet(ours=True)
+        await peer.say(b"REQUEST-PAUSE")
+        await peer.expect(b"PAUSED", b"1")
+        await trio.sleep(asked_ms / 1000)
+        await peer.say(b"REQUEST-FAILOVER", b"1")
+        granted = await peer.expect(b"FAILOVER-GRANTED", b"1")
+        assert asked_ms + int(granted[2]) == source.fake.max_pause_ms()
+        await trio.sleep((claimed_ms - asked_ms) / 1000)
+        source.export.taken_over()
+
+    await source.play(target)
+    assert source.held == ["hold writes", "hold all", "ended"]
+    assert source.job.pause_ms == pytest.approx(claimed_ms)
+
+
 async def test_changes_during_the_snapshot_follow_it(source: Source, autojump_clock: Any) -> None:
     async def target(peer: Peer) -> None:
         await peer.expect(b"ESTABLISH")
@@ -274,7 +296,7 @@ async def test_a_pause_that_is_too_long_is_given_up_and_another_follows(
             await peer.expect(b"PAUSED", number)
             start_s = trio.current_time()
             await peer.expect(b"RESUMED", number)
-            assert trio.current_time() - start_s <= 0.1
+            assert trio.current_time() - start_s == pytest.approx(0.06)
         await peer.expect(b"PAUSED", b"3")
         await peer.say(b"REQUEST-FAILOVER", b"2")  # late: nothing follows from it
         await peer.say(b"REQUEST-FAILOVER", b"3")
