@@ -154,6 +154,8 @@ class Applier(StreamReader):
     def hung_up(self) -> None:
         self.readable()  # finds the reason
 
+    writable = hung_up  # never asked for
+
     async def _watch_silence(self, timeout_s: Callable[[], int]) -> None:
         """Counts its own wake-ups, so that a pause of this process is not taken for the primary's."""
         silent_s = 0
