@@ -279,7 +279,7 @@ class Rotation:
         """
         await self._site.hold()
         found = await self._round(safe)
-        suspects = await self._refused(found, self._step.quiet_s)
+        suspects = await self._refused(found, trio.current_time() - self._step.quiet_s)
         started = trio.current_time()
         while True:
             for view in found.snapshot.views:
@@ -307,20 +307,27 @@ class Rotation:
     async def _bring_back_if_refused(self, found: Round, started: float, suspects: set[Who]) -> None:
         """For servers that do not report who uses which password. If a client is refused, restores the old
         password and raises RevertedError. `suspects` had a wrong password before, and are ignored.
+
+        Refusals count from `started`, when the removal began. The quiet period starts only now that it is
+        complete, and the last check comes after the period's end, however slow the nodes are.
         """
         self._site.tell(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
-        while (for_s := trio.current_time() - started) < self._step.quiet_s:
-            if clients := await self._refused(found, for_s) - suspects:
+        deadline = trio.current_time() + self._step.quiet_s
+        while True:
+            is_last = trio.current_time() >= deadline
+            if clients := await self._refused(found, started) - suspects:
                 await self._round(self._old | self._new)
                 names = ", ".join(f"{who.name} at {who.host}" for who in sorted(clients))
                 raise RevertedError(
                     f"the old password was restored, because these clients were refused without it: {names}",
                     f"Give the client the new password, then `{self._site.deployment.program} resume`.",
                 )
-            await trio.sleep(LOOK_EVERY_S)
+            if is_last:
+                return
+            await trio.sleep_until(min(trio.current_time() + LOOK_EVERY_S, deadline))
 
-    async def _refused(self, found: Round, for_s: float) -> set[Who]:
-        """The clients whose password was refused in the last `for_s` seconds, according to ACL LOG."""
+    async def _refused(self, found: Round, since: float) -> set[Who]:
+        """The clients whose password was refused after `since` on trio's clock, according to ACL LOG."""
         refused_ones = set()
         for address, _ in found.nodes:
             try:
@@ -328,6 +335,7 @@ class Rotation:
                 [reply] = await fleet.pipeline(address, [("ACL", "LOG", ENTRIES_ASKED)])
             except LinkError:
                 continue
+            for_s = trio.current_time() - since  # after the reply: entries age while the request waits
             for entry in map(parse_map, reply if isinstance(reply, list) else ()):
                 words = {name: text_of(value) for name, value in entry.items()}
                 ours = words["reason"] == "auth" and words["username"] == self._step.user
