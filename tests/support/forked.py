@@ -28,8 +28,8 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -136,7 +136,6 @@ class Parents:
 @functools.cache  # so that `running` is one list for a whole run
 def starts_of_ctl(fork: Callable[..., ForkedNode]) -> dict[str, Callable[..., Any]]:
     """What to put into ctl.execute.local.cluster, by name, so that it starts nodes of ours by `fork`."""
-    from ctl.execute.local import cluster as local
     from ctl.execute.local import processes
     from ctl.execute.local.forerunner import OWN_SERVER
 
@@ -151,14 +150,11 @@ def starts_of_ctl(fork: Callable[..., ForkedNode]) -> dict[str, Callable[..., An
         running.append(node)
         return processes.Process(node.pid, processes._birth(node.pid) or "")
 
-    def launch_together(cluster: local.LocalCluster, nodes: Sequence[local.LocalNode]) -> local.LocalCluster:
-        for node in nodes:
-            command = [*OWN_SERVER, *cluster.arguments(node)]
-            cluster = cluster.with_process(node.port, spawn(command, cluster.log_path(node)))
-        local.save(cluster)
-        return cluster
+    @contextmanager
+    def spawn_forks(_: None, nodes: Sequence[Sequence[str]], log: Path) -> Iterator[list[processes.Process]]:
+        yield [spawn([*OWN_SERVER, *args], Path(args[0]).with_name(log.name)) for args in nodes]
 
-    return {"spawn": spawn, "_launch_together": launch_together}
+    return {"spawn": spawn, "spawn_forks": spawn_forks, "begun": lambda: None}
 
 
 def _start_parent(listener: socket.socket) -> subprocess.Popen[bytes]:

@@ -52,7 +52,7 @@ def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = ()) ->
         local.write_conf(cluster, node, render(cluster.host, port, home, directives, cluster.credentials.tls))
         copy_users(cluster, home, without)
         cluster = replace(cluster, nodes=(*cluster.nodes, node))
-        local.save(cluster)
+        local.save_nodes(cluster)
     return cluster if node.running else local.launch(cluster, [node])
 
 
@@ -113,7 +113,7 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
     except OSError as error:
         raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
     cluster = replace(cluster, nodes=tuple(each for each in cluster.nodes if each.port != port))
-    local.save(cluster)
+    local.save_nodes(cluster)
     return cluster
 
 

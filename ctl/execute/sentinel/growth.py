@@ -64,7 +64,7 @@ async def start_one_more(
     if not is_sentinel:
         copy_users(cluster, home, ())
     cluster = replace(cluster, nodes=(*cluster.nodes, node))
-    local.save(cluster)
+    local.save_nodes(cluster)
     cluster = local.launch(cluster, [node])
     async with Fleet(given) as fleet:
         await local.wait_ready(cluster, cluster.nodes[-1:], fleet)

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import sys
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from ctl.execute.fleet import Credentials
 from ctl.execute.local import cluster as local
 from ctl.execute.local import growth as local_growth
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.forerunner import OWN_SERVER
 from ctl.execute.local.processes import Process
 
 
@@ -39,6 +41,19 @@ def test_starting_nodes_and_changing_the_password_do_not_undo_each_other(tmp_pat
     assert local.load(tmp_path / "c") == replace(started, credentials=Credentials(password="second"))
     local_growth.with_password(before, "third")
     assert local.load(tmp_path / "c") == replace(started, credentials=Credentials(password="third"))
+
+
+async def test_starting_several_nodes_keeps_a_password_rotated_meanwhile(
+    tmp_path: Path, free_run: Callable[[int], int]
+) -> None:
+    """Several Shoal nodes are forked from one process, which is another path through `launch`."""
+    port = free_run(2)
+    credentials = Credentials(password="old")
+    stale = local.prepare(tmp_path / "c", "127.0.0.1", [port, port + 1], OWN_SERVER, [], credentials)
+    local_growth.with_password(stale, "new")
+    started = local.launch(stale, stale.nodes)
+    await local.stop(started.nodes, timeout_s=0, kill=True)
+    assert local.load(tmp_path / "c") == replace(started, credentials=Credentials(password="new"))
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"format": 1}', '{"format": 1, "host": 5, "nodes": [{}]}'])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +43,18 @@ async def test_a_new_node_has_the_directives_of_the_others_and_its_own_places(cl
 
 async def test_a_node_that_is_not_there_is_not_ended(cluster: LocalCluster) -> None:
     assert await local_growth.end_node(cluster, 1, remove=True) == cluster
+
+
+def test_adding_a_node_keeps_a_password_rotated_meanwhile(cluster: LocalCluster) -> None:
+    local_growth.with_password(cluster, "new")
+    grown = local_growth.start_node(cluster, local_growth.next_port(cluster))
+    assert local.load(cluster.directory) == replace(grown, credentials=Credentials(password="new"))
+
+
+async def test_removing_a_node_keeps_a_password_rotated_meanwhile(cluster: LocalCluster) -> None:
+    local_growth.with_password(cluster, "new")
+    smaller = await local_growth.end_node(cluster, cluster.nodes[0].port, remove=True)
+    assert local.load(cluster.directory) == replace(smaller, credentials=Credentials(password="new"))
 
 
 def test_a_changed_password_is_remembered(cluster: LocalCluster) -> None:
