@@ -137,10 +137,10 @@ def _meant(name: str, verbs: Mapping[str, Iterable[str]]) -> list[str]:
         return found[:1]
     spelled = {f"{path} {verb}": verb for path, some in verbs.items() for verb in some}
     close = get_close_matches(name, spelled.values(), n=2, cutoff=0.7)
-    return [whole for whole, verb in spelled.items() if verb in close][:2]
+    return [full_name for full_name, verb in spelled.items() if verb in close][:2]
 
 
-def _worded(error: click.UsageError) -> str:
+def _usage_message(error: click.UsageError) -> str:
     """click's message, reworded for numbers: `--nodes needs a whole number from 1 to 1000`. Suggestions for
     a mistyped option are left to the hint.
     """
@@ -163,10 +163,10 @@ def _worded(error: click.UsageError) -> str:
     return f"{name} needs {_NUMBERS[kind.name]}{span}"
 
 
-def _tell(error: click.UsageError, *, as_json: bool) -> None:
+def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
     """Prints the error as one line and a hint, or as one JSON document."""
     path = error.ctx.command_path if error.ctx is not None else "ctl"
-    text, hint = without_urls(_worded(error).rstrip(".")), f"`{path} --help` shows its usage."
+    text, hint = without_urls(_usage_message(error).rstrip(".")), f"`{path} --help` shows its usage."
     if isinstance(error, MistypedError) and error.meant:
         hint = f"Did you mean {' or '.join(f'`{each}`' for each in error.meant)}? {hint}"
     if (
@@ -232,14 +232,14 @@ class Program(click.Group):
     """
 
     def main(self, args: Sequence[str] | None = None, *others: Any, **more: Any) -> NoReturn:
-        words = sys.argv[1:] if args is None else list(args)
+        argv = sys.argv[1:] if args is None else list(args)
         try:
-            status = super().main(words, *others, **{**more, "standalone_mode": False})
+            status = super().main(argv, *others, **{**more, "standalone_mode": False})
         except click.exceptions.NoArgsIsHelpError as error:
             error.show()
             sys.exit(error.exit_code)
         except click.UsageError as error:
-            _tell(error, as_json="--json" in words)
+            _print_usage_error(error, as_json="--json" in argv)
             sys.exit(error.exit_code)
         sys.exit(status)
 

@@ -213,10 +213,10 @@ def user_digest(rules: str) -> str:
     their order. Rules that apply to all users are dropped, since only some servers list them.
     """
     plain, _, selectors = rules.partition("(")
-    words = [word for word in plain.split() if word not in _USUAL]
-    ordered = [word for word in words if word[0] in "+-"]
-    unordered = sorted(word for word in words if word[0] not in "+-")
-    kept = [word for word in selectors.split() if word not in _USUAL]
+    unusual = [rule for rule in plain.split() if rule not in _USUAL]
+    ordered = [rule for rule in unusual if rule[0] in "+-"]
+    unordered = sorted(rule for rule in unusual if rule[0] not in "+-")
+    kept = [rule for rule in selectors.split() if rule not in _USUAL]
     return _digest(" ".join([*unordered, *ordered, *kept]))
 
 

@@ -84,8 +84,8 @@ class SentinelSnapshot:
     @property
     def quorum(self) -> int:
         """The most common quorum setting; sentinels may differ."""
-        told = Counter(int(view.primary["quorum"]) for view in self.sentinels if view.primary)
-        return told.most_common(1)[0][0]
+        quorums = Counter(int(view.primary["quorum"]) for view in self.sentinels if view.primary)
+        return quorums.most_common(1)[0][0]
 
     @property
     def down_after_ms(self) -> int:

@@ -127,8 +127,8 @@ class NodeView:
     @property
     def refused_copies(self) -> tuple[tuple[str, Address], ...]:
         """Copies of members that this node recently refused, as (member's id, copy's address)."""
-        told = [value for name, value in self.info.items() if name.startswith("cluster_refused_copy")]
-        facts = [dict(pair.partition("=")[::2] for pair in value.split(",")) for value in told]
+        values = [value for name, value in self.info.items() if name.startswith("cluster_refused_copy")]
+        facts = [dict(pair.partition("=")[::2] for pair in value.split(",")) for value in values]
         return tuple((each["id"], Address(each["ip"], int(each["port"]))) for each in facts)
 
     @property
@@ -278,8 +278,8 @@ class ClusterSnapshot:
     @cached_property
     def last_backup(self) -> LastBackup | None:
         """The latest backup known to any node; a node that was down may have missed some."""
-        told = [last for view in self.views if (last := view.last_backup)]
-        return min(told, key=lambda last: last.age_s, default=None)
+        backups = [last for view in self.views if (last := view.last_backup)]
+        return min(backups, key=lambda last: last.age_s, default=None)
 
     @property
     def program(self) -> str:
@@ -381,27 +381,27 @@ def _parse_line(line: str) -> NodeLine:
     )
 
 
-def _parse_slots(words: Iterable[str]) -> tuple[SlotSet, dict[int, str], dict[int, str]]:
+def _parse_slots(fields: Iterable[str]) -> tuple[SlotSet, dict[int, str], dict[int, str]]:
     """Parses `0-5460 5462 [77->-id] [78-<-id]` into owned, migrating and importing slots."""
     ranges: list[tuple[int, int]] = []
     migrating: dict[int, str] = {}
     importing: dict[int, str] = {}
-    for word in words:
-        if word.startswith("["):
-            slot, arrow, node_id = word[1:-1].partition("->-")
+    for entry in fields:
+        if entry.startswith("["):
+            slot, arrow, node_id = entry[1:-1].partition("->-")
             if arrow:
                 migrating[int(slot)] = node_id
                 continue
-            slot, _, node_id = word[1:-1].partition("-<-")
+            slot, _, node_id = entry[1:-1].partition("-<-")
             importing[int(slot)] = node_id
         else:
-            first, _, last = word.partition("-")
+            first, _, last = entry.partition("-")
             ranges.append((int(first), int(last or first)))
     return SlotSet.from_ranges(ranges), migrating, importing
 
 
 def _in_order(members: list[Member]) -> tuple[Member, ...]:
-    def place(member: Member) -> tuple[int, str, int]:
+    def sort_key(member: Member) -> tuple[int, str, int]:
         ranges = member.line.slots.ranges()
         return (
             ranges[0][0] if ranges else SLOT_COUNT,
@@ -409,11 +409,11 @@ def _in_order(members: list[Member]) -> tuple[Member, ...]:
             member.address.port if member.address else 0,
         )
 
-    primaries = sorted((m for m in members if m.is_primary), key=place)
-    replicas = sorted((m for m in members if not m.is_primary), key=place)
+    primaries = sorted((m for m in members if m.is_primary), key=sort_key)
+    replicas = sorted((m for m in members if not m.is_primary), key=sort_key)
     ordered: list[Member] = []
     for primary in primaries:
         ordered.append(primary)
         ordered += [r for r in replicas if r.line.primary_id == primary.node_id]
-    placed = {member.node_id for member in ordered}
-    return (*ordered, *(r for r in replicas if r.node_id not in placed))
+    listed_ids = {member.node_id for member in ordered}
+    return (*ordered, *(r for r in replicas if r.node_id not in listed_ids))

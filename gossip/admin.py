@@ -124,10 +124,10 @@ class Admin:
         distinct, assigned = SlotSet(named), self._ctx.state.assigned
         refused = distinct - assigned if must_be_owned else distinct & assigned
         if refused or len(distinct) < len(named):
-            self._refuse(named, refused, "unassigned" if must_be_owned else "busy")
+            self._check_slots(named, refused, "unassigned" if must_be_owned else "busy")
         return distinct
 
-    def _refuse(self, named: list[int], refused: SlotSet, why: str) -> None:
+    def _check_slots(self, named: list[int], refused: SlotSet, why: str) -> None:
         """Raises ClusterError for the first slot that is refused or repeated."""
         seen: set[int] = set()
         for slot in named:
@@ -182,7 +182,7 @@ class Admin:
         else:
             is_open = slot in state.migrating or slot in state.importing
             concerns_shard |= is_open or peer is ctx.me or slot in ctx.me.slots
-            self._hand_over(slot, peer, tell_at_once=synced)
+            self._hand_over(slot, peer, announce_at_once=synced)
         ctx.save_slots([slot])
         if synced or not ctx.ok or state.size != size:
             ctx.recheck()
@@ -242,7 +242,7 @@ class Admin:
             raise ClusterError("Target node is not a master")
         return member
 
-    def _hand_over(self, slot: int, owner: Member, *, tell_at_once: bool) -> None:
+    def _hand_over(self, slot: int, owner: Member, *, announce_at_once: bool) -> None:
         """CLUSTER SETSLOT NODE: end a migration here, or the import of a slot that is ours from now on.
 
         A replica does the same on behalf of its primary, but leaves the new epoch and its broadcast to it.
@@ -264,14 +264,16 @@ class Admin:
         elif (source := state.importing.pop(slot, None)) is not None:
             state.take_from(SlotSet([slot]), source)
             if owner is me:
-                self._claim(slot, tell_at_once=tell_at_once)
+                self._claim(slot, announce_at_once=announce_at_once)
 
-    def _claim(self, slot: int, *, tell_at_once: bool) -> None:
+    def _claim(self, slot: int, *, announce_at_once: bool) -> None:
         """Claim an imported slot: take an epoch above its previous owner's."""
         if self._epochs.bump():
             self._ctx.log(LogLevel.NOTICE, f"configEpoch updated after importing slot {slot}")
-            tell_at_once = True  # our replicas cannot take over with a claim older than the slot's last claim
-        if tell_at_once:
+            announce_at_once = (
+                True  # our replicas cannot take over with a claim older than the slot's last claim
+            )
+        if announce_at_once:
             self._speaker.broadcast_pong()
         else:
             self._taken = True

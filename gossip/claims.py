@@ -48,9 +48,9 @@ from gossip.effects import LogLevel, OldKeysFound, SlotsLost
 from gossip.epochs import Epochs
 from gossip.failover import Roles
 from gossip.health import Health
+from gossip.lost_claims import LostClaims
 from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import Header, Update
-from gossip.own_word import OwnWord
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
 
@@ -63,10 +63,10 @@ class Claims:
         roles: Roles,
         epochs: Epochs,
         health: Health,
-        own_word: OwnWord,
+        lost_claims: LostClaims,
     ) -> None:
         self._ctx = ctx
-        self._own_word = own_word
+        self._lost_claims = lost_claims
         self._speaker = speaker
         self._roles = roles
         self._epochs = epochs
@@ -87,7 +87,7 @@ class Claims:
                 ctx.recheck()
             return
         if header.replica_of == ctx.me.node_id:
-            self._own_word.reminded(header.config_epoch, header.slots)
+            self._lost_claims.reminded(header.config_epoch, header.slots)
         primary = ctx.state.members.get(header.replica_of)
         if primary is sender or (primary is not None and primary.handshake):
             primary = None
@@ -164,7 +164,7 @@ class Claims:
         if about is None or about.handshake or about.config_epoch >= message.config_epoch:
             return
         if about.myself:
-            self._own_word.reminded(message.config_epoch, message.slots)
+            self._lost_claims.reminded(message.config_epoch, message.slots)
             return
         if about.is_replica:
             ctx.state.make_primary(about)
@@ -225,15 +225,15 @@ class Claims:
         ours = state.my_primary
         if ours is None:
             return
-        settled = NO_SLOTS
+        released = NO_SLOTS
         for peer, slots in state.taken.items():
             if sender is ours:
-                settled = settled | (slots - ours.slots - claimed)
+                released = released | (slots - ours.slots - claimed)
             elif same_shard(peer, sender):
-                settled = settled | ((slots & ours.slots) - claimed)
-        if settled:
-            state.settle_taken(settled)
-            self._ctx.save_slots(settled)
+                released = released | ((slots & ours.slots) - claimed)
+        if released:
+            state.settle_taken(released)
+            self._ctx.save_slots(released)
 
     def _kept(self, claimer: Member, claimed: SlotSet) -> SlotSet:
         """The claimed slots that we keep because they moved here from the claimer; bumps our epoch."""
@@ -332,7 +332,7 @@ class Claims:
 
     def _say_stranded(self, owner: Member, slots: SlotSet) -> None:
         ctx = self._ctx
-        self._own_word.stranded |= slots
+        self._lost_claims.stranded |= slots
         disputed = slots & SlotSet.joined(ctx.state.taken.values())
         if disputed:
             text = f"Slots {disputed} were moved here, but stay with their previous owner {owner.label}"

@@ -17,7 +17,7 @@ refuse that newcomer while the member
 A refused PING gets a PONG with a single gossip entry, which gives the address of the node with the receiver's
 id. No other entry has the flag MYSELF. A peer without a run id gets no answer. Messages from a refused peer
 are ignored. An accepted newcomer may still be a copy if it was refused before, or arrived while the member
-was awaited. So the member gets its place back if it returns to its old address within HOME_MS.
+was awaited. So the member is accepted again if it returns to its old address within HOME_MS.
 
 The newcomer's side. While more members refuse us than accept us, we are *disputed*: we do not serve, follow
 no primary, acknowledge nothing, and ask again every ASK_AGAIN_MS. This lets a node move while its old process
@@ -51,7 +51,7 @@ REPLACED_MS_MIN = 10_000
 SEEN_MS = 3_600_000
 SEEN_MAX = 32
 
-Place = tuple[str, int]
+Endpoint = tuple[str, int]
 """IP address and bus port."""
 
 
@@ -75,7 +75,7 @@ class Copies:
         self._links = links
         self._begun_ms = ctx.now_ms
         self._rivals: dict[NodeId, int] = {}  # the last refused run id, by the node id it claimed
-        self._homes: dict[NodeId, tuple[Place, int]] = {}  # where members may come back to, and until when
+        self._homes: dict[NodeId, tuple[Endpoint, int]] = {}  # where members may come back to, and until when
         self._seen: dict[tuple[NodeId, str, int], Sighting] = {}
         self._since_ms: dict[NodeId, int] = {}  # when each member first reported the original alive
         self._witnesses: set[NodeId] = set()  # have reported it for longer than a dead node can seem alive
@@ -94,9 +94,9 @@ class Copies:
         `kind` is the type of a heartbeat, or None for any other message.
         """
         ctx = self._ctx
-        place = (header.ip or link.peer_ip, header.bus_port)
-        lives = self.lives_elsewhere(member, place, header)
-        never_came = kind is not MessageType.MEET and self._has_never_come(member, place)
+        endpoint = (header.ip or link.peer_ip, header.bus_port)
+        lives = self.lives_elsewhere(member, endpoint, header)
+        never_came = kind is not MessageType.MEET and self._has_never_come(member, endpoint)
         since_ms = member.ping_sent_ms or ctx.now_ms
         awaited = never_came and header.run and ctx.now_ms - since_ms < ctx.settings.rejoin_delay_ms
         if lives or awaited:
@@ -108,33 +108,33 @@ class Copies:
         link.run = header.run
         return False
 
-    def lives_elsewhere(self, member: Member, place: Place, header: Header) -> bool:
-        """Whether the member is a different process from the one that uses its id at address `place`."""
+    def lives_elsewhere(self, member: Member, endpoint: Endpoint, header: Header) -> bool:
+        """Whether the member is a different process from the one that uses its id at address `endpoint`."""
         ctx = self._ctx
-        has_moved = place != (member.ip, member.bus_port)
+        has_moved = endpoint != (member.ip, member.bus_port)
         links = (member.link, member.inbound_link if has_moved else None)
         runs = [link.run for link in links if link is not None and link.run is not None]
         is_heard = ctx.now_ms - member.data_received_ms < ctx.settings.node_timeout_ms
-        if any(_is_same(member, run, header) for run in runs) or self._comes_home(member, place):
+        if any(_is_same(member, run, header) for run in runs) or self._comes_home(member, endpoint):
             return False
         if not (runs and is_heard):
             return self._is_being_replaced(member, header)
         if self._rivals.get(member.node_id) == header.run:  # seen twice: not just an overlapping restart
-            self.note(member, place[0], header.port)
+            self.note(member, endpoint[0], header.port)
         self._rivals[member.node_id] = header.run
         if member.ping_sent_ms == 0:
             self._speaker.ping(member.link)  # detects a silent death sooner
         return True
 
-    def _has_never_come(self, member: Member, place: Place) -> bool:
+    def _has_never_come(self, member: Member, endpoint: Endpoint) -> bool:
         """Whether our nodes.conf has the member elsewhere, and it has not answered there."""
-        has_moved = place != (member.ip, member.bus_port)
+        has_moved = endpoint != (member.ip, member.bus_port)
         is_from_file = member.created_ms <= self._begun_ms
         return has_moved and is_from_file and not (member.reached or member.no_address)
 
-    def _comes_home(self, member: Member, place: Place) -> bool:
+    def _comes_home(self, member: Member, endpoint: Endpoint) -> bool:
         home, until_ms = self._homes.get(member.node_id, (None, 0))
-        if place != home:
+        if endpoint != home:
             return False
         del self._homes[member.node_id]
         return self._ctx.now_ms < until_ms
@@ -208,14 +208,14 @@ class Copies:
             ctx.recheck()
         self.original = f"{living[0].ip}:{living[0].port}" if self.disputed and living else ""
         if self.disputed != was_disputed:
-            ctx.log(LogLevel.NOTICE, self._told())
+            ctx.log(LogLevel.NOTICE, self._describe())
             ctx.recheck()
         if self.original and len(self._witnesses) > admitting:
             self._stand_aside()
         elif self.refusals:
             ctx.timers.by(Duty.DISPUTE, ctx.now_ms + ASK_AGAIN_MS)
 
-    def _told(self) -> str:
+    def _describe(self) -> str:
         if not self.disputed:
             return "The other nodes accept this node's identity."
         if self.original:

@@ -48,6 +48,7 @@ from gossip.handover import Handover, Question
 from gossip.handshake import Handshake
 from gossip.health import Down, Health
 from gossip.links import Links
+from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member
 from gossip.messages import (
     AuthAck,
@@ -67,7 +68,6 @@ from gossip.messages import (
     Update,
     type_of,
 )
-from gossip.own_word import OwnWord
 from gossip.presence import Presence
 from gossip.replica_migration import ReplicaMigration
 from gossip.settings import Host, Settings
@@ -81,18 +81,18 @@ ALIVE_FRACTION = 3
 class _Input:
     """Wraps one input and applies its consequences on exit. A refused input has changed nothing."""
 
-    __slots__ = ("_ctx", "_settle")
+    __slots__ = ("_apply_consequences", "_ctx")
 
-    def __init__(self, ctx: Context, settle: Callable[[], None]) -> None:
+    def __init__(self, ctx: Context, apply_consequences: Callable[[], None]) -> None:
         self._ctx = ctx
-        self._settle = settle
+        self._apply_consequences = apply_consequences
 
     def __enter__(self) -> Context:
         return self._ctx
 
     def __exit__(self, refused: type[BaseException] | None, *_details: object) -> None:
         if refused is None:
-            self._settle()
+            self._apply_consequences()
 
 
 class Core:
@@ -125,8 +125,10 @@ class Core:
         self._confirmation = Confirmation(ctx, self._speaker)
         self._data_loss = DataLoss(ctx)
         self._health = Health(ctx, self._confirmation, self._data_loss, self._copies)
-        self._own_word = OwnWord(ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss)
-        self._claims = Claims(ctx, self._speaker, self._roles, self._epochs, self._health, self._own_word)
+        self._lost_claims = LostClaims(
+            ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss
+        )
+        self._claims = Claims(ctx, self._speaker, self._roles, self._epochs, self._health, self._lost_claims)
         self._handover = Handover(ctx, self._speaker, self._epochs)
         self._admin = Admin(
             ctx, self._speaker, self._handshake, self._epochs, self._roles, self._manual, self._candidate
@@ -144,7 +146,7 @@ class Core:
             Duty.REPLICA_MIGRATION: self._migration.check,
             Duty.DISPUTE: self._copies.proceed,
         }
-        self._frame = _Input(ctx, self._settle)
+        self._frame = _Input(ctx, self._apply_consequences)
         self._start()
 
     def _start(self) -> None:
@@ -165,7 +167,7 @@ class Core:
         self._confirmation.begin(paused=False)
         if ctx.me.is_replica:
             self._enrolment.begin()
-        self._settle()
+        self._apply_consequences()
 
     # the wrapper around every input
 
@@ -188,7 +190,7 @@ class Core:
         self._confirmation.begin(paused=True)
         return True
 
-    def _settle(self) -> None:
+    def _apply_consequences(self) -> None:
         """Apply the consequences of an input until nothing more changes."""
         ctx = self._ctx
         if ctx.me.is_replica and not self._copies.disputed:
@@ -199,8 +201,8 @@ class Core:
         self._voter.proceed()
         if self.state.taken:
             self._claims.take_back()
-        if self._own_word.stranded or self.state.importing:
-            self._own_word.take_what_is_left()
+        if self._lost_claims.stranded or self.state.importing:
+            self._lost_claims.take_what_is_left()
         while ctx.recheck_wanted:
             ctx.recheck_wanted = False
             self._confirmation.proceed()
@@ -232,7 +234,7 @@ class Core:
                 self._handshake.forget(key)
             elif not self._copies.is_copy:
                 self._detector.examine(key)
-        self._settle()
+        self._apply_consequences()
 
     def woke_up(self, now_ms: int) -> bool:
         """Whether this process did not run for longer than the node time-out; if so, drain before serving.
@@ -244,7 +246,7 @@ class Core:
             self._ctx.now_ms = max(now_ms, self._ctx.now_ms)
             return False
         self._pass_time(now_ms)
-        self._settle()
+        self._apply_consequences()
         return True
 
     # links
@@ -303,7 +305,7 @@ class Core:
         link = self._ctx.links.get(link_id)
         if link is not None and not self._copies.is_copy:
             self._take_in(link, message)
-        self._settle()
+        self._apply_consequences()
 
     def _take_in(self, link: Link, message: Message) -> None:
         ctx, header = self._ctx, message.header
@@ -380,7 +382,7 @@ class Core:
             if sender is None and ping.type is MessageType.MEET:
                 self._handshake.met(link, header)
             if sender is not None:
-                self._own_word.remind(link, sender, header)
+                self._lost_claims.remind(link, sender, header)
             self._speaker.ping(link, MessageType.PONG)
         if not link.inbound:
             member = link.member
@@ -665,7 +667,7 @@ class Core:
         self._stay_awake()
         ctx.save()
         ctx.recheck()
-        self._settle()
+        self._apply_consequences()
 
     def _announce(self) -> None:
         """Copy the announced addresses and names from the settings to our own member."""

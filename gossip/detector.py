@@ -187,7 +187,7 @@ class Detector:
         reports = member.failure_reports
         if reports:
             oldest_ms = self._ctx.now_ms - REPORT_VALIDITY_TIMEOUTS * self._ctx.settings.node_timeout_ms
-            for reporter in [name for name, told_ms in reports.items() if told_ms < oldest_ms]:
+            for reporter in [name for name, reported_ms in reports.items() if reported_ms < oldest_ms]:
                 del reports[reporter]
         return len(reports)
 

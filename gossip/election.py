@@ -324,8 +324,8 @@ class Candidate:
             return False
         links = [(each, each.link) for each in siblings if each.link is not None and each.link.is_open]
         at_rest = [(sibling, link) for sibling, link in links if not link.unanswered]
-        told = [sibling.position for sibling, link in at_rest if link.id in attempt.informed]
-        if is_complete(ctx.position(), told, len(siblings) + 1, wanted):
+        positions = [sibling.position for sibling, link in at_rest if link.id in attempt.informed]
+        if is_complete(ctx.position(), positions, len(siblings) + 1, wanted):
             return False
         for _, link in at_rest:
             self._speaker.send(link, Fail(self._speaker.header(), attempt.primary.node_id))

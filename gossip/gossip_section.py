@@ -56,9 +56,9 @@ class GossipSection:
         if about.failure_reports and sender.votes:
             self._detector.withdraw(about, sender)
         if about.ping_sent_ms == 0 and not about.failure_reports:
-            told_ms = entry.pong_received_s * 1000
-            if about.pong_received_ms < told_ms <= ctx.now_ms + CLOCK_TOLERANCE_MS:
-                about.pong_received_ms = told_ms
+            reported_ms = entry.pong_received_s * 1000
+            if about.pong_received_ms < reported_ms <= ctx.now_ms + CLOCK_TOLERANCE_MS:
+                about.pong_received_ms = reported_ms
         if about.pfail or about.failed or about.no_address or about.refused_ms > about.data_received_ms:
             self._handshake.hear_address(about, entry)
 

@@ -253,7 +253,7 @@ def parse(data: bytes) -> NodesConf:
     text = data.decode("utf-8", "backslashreplace")  # only names may contain non-ASCII bytes
     lines = text.split("\n")
     last = len(lines) if lines[-1] else 0  # the number of the last line, if it has no line break
-    has_room = text.endswith("\n\n")
+    has_padding = text.endswith("\n\n")
     epochs: dict[str, int] = {}
     given = SlotSet()
     leaving: dict[NodeId, SlotSet] = {}
@@ -264,7 +264,7 @@ def parse(data: bytes) -> NodesConf:
     announced: dict[int, str] = {}
     changes: list[SlotChange] = []
     for number, line in enumerate(lines, 1):
-        if epochs and (has_room or number == last) and _is_piece(line):
+        if epochs and (has_padding or number == last) and _is_piece(line):
             break
         if line.startswith(_ADDED):
             changes.append(_parse_change(number, line.removeprefix(_ADDED)))

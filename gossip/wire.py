@@ -259,7 +259,7 @@ def _ip_bytes(ip: str) -> bytes:
 
 
 def decode(frame: bytes) -> Message | None:
-    """The message of one whole frame, or None for a well-formed frame of a type this version does not know.
+    """The message of one complete frame, or None for a well-formed frame of an unknown type.
 
     Raises WireError for a bad signature, version or length, for gossip or extensions that overrun the frame,
     and for an invalid id or text.

@@ -17,11 +17,11 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.local.growth import next_port
 from ctl.execute.steps import view_of
 from ctl.plan.change import Change
-from ctl.plan.create import refuse_unless_empty
-from ctl.plan.engines import refuse_clash
+from ctl.plan.create import require_empty
+from ctl.plan.engines import check_compatible
 from ctl.plan.equip import plan_equipment
 from ctl.plan.failover import find_one
-from ctl.plan.grow import neediest, plan_add, refuse_another_role, zone_of
+from ctl.plan.grow import check_role, neediest, plan_add, zone_of
 from ctl.plan.steps import PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
@@ -55,21 +55,21 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
             [at] = await resolve([where])
             view = await view_of(fleet, at)
             if (member := snapshot.member(view.myself.node_id)) is not None:
-                refuse_another_role(snapshot, member, replica_of)
+                check_role(snapshot, member, replica_of)
                 return await build(
                     fleet, snapshot, "add-node", f"{at} is already a member of the cluster", ()
                 )
         primary = _primary_for(snapshot, at, view, replica=replica, replica_of=replica_of)
-        together = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
-        refuse_clash(
-            {member.server for member in together.members if member.server},
+        combined = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
+        check_compatible(
+            {member.server for member in combined.members if member.server},
             "Add a node that runs the same server, or Shoal.",
         )
-        looked = await inspection_of(fleet, together, count_keys=False)
+        looked = await inspection_of(fleet, combined, count_keys=False)
         equipment = plan_equipment(looked, view.myself.node_id if view else None)
         steps = plan_add(snapshot, at, view, primary, equipment)
         if view is not None:
-            refuse_unless_empty([view])
+            require_empty([view])
         role = f"as a replica of {primary.name}" if primary else "as a primary without slots"
         return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *equipment.risks)
 

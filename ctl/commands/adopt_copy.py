@@ -14,7 +14,7 @@ from ctl.commands.common import (
     confirm,
     directory_option,
     json_option,
-    refuse_unfinished,
+    require_created,
     run,
     yes_option,
 )
@@ -25,7 +25,7 @@ from ctl.execute.local.adopt import Adopted, adopt_folders, adopt_local, without
 from ctl.execute.local.cluster import LocalCluster
 from ctl.render import machine
 from ctl.render.console import say
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 
 EMPTY = "their keys were only in memory. Run `ctl cluster call save` before you copy the files."
 
@@ -62,13 +62,13 @@ def command(
         if base_port is not None or host is not None:
             raise UsageError("--base-port and --host go with --dir, not with FOLDERs", "Leave them out.")
         confirm(f"Give the nodes of {plural(len(folders), 'folder')} new IDs?", yes=yes, as_json=as_json)
-        told = ["Start all nodes, then: ctl cluster fix --addr HOST:PORT,…"]
-        _tell(adopt_folders(folders, name), told, as_json=as_json)
+        next_steps = ["Start all nodes, then: ctl cluster fix --addr HOST:PORT,…"]
+        _print_adopted(adopt_folders(folders, name), next_steps, as_json=as_json)
         return
     if name is not None:
         raise UsageError("--name is for FOLDERs on several machines", "Leave it out.")
     cluster = any_local_cluster(directory)
-    refuse_unfinished(cluster)
+    require_created(cluster)
     if cluster.running:
         raise CtlError(
             f"{plural(len(cluster.running), 'node', 'is')} running in {directory}",
@@ -78,10 +78,10 @@ def command(
     chosen = _ports(cluster, address, base_port)
     confirm(f"Give {plural(len(chosen), 'node')} in {directory} new IDs?", yes=yes, as_json=as_json)
     made, adopted = adopt_local(cluster, address, chosen)
-    told = [f"Start: ctl cluster start --dir {shlex.quote(str(made.directory))}"]
+    next_steps = [f"Start: ctl cluster start --dir {shlex.quote(str(made.directory))}"]
     if empty := without_data(made):
-        told.insert(0, f"{plural(len(empty), 'node', 'has')} no data files: {EMPTY}")
-    _tell(adopted, told, as_json=as_json)
+        next_steps.insert(0, f"{plural(len(empty), 'node', 'has')} no data files: {EMPTY}")
+    _print_adopted(adopted, next_steps, as_json=as_json)
 
 
 def _ports(cluster: LocalCluster, host: str, base_port: int | None) -> Sequence[int]:
@@ -94,12 +94,12 @@ def _ports(cluster: LocalCluster, host: str, base_port: int | None) -> Sequence[
     return range(first, first + len(before))
 
 
-def _tell(adopted: Sequence[Adopted], told: Sequence[str], *, as_json: bool) -> None:
+def _print_adopted(adopted: Sequence[Adopted], next_steps: Sequence[str], *, as_json: bool) -> None:
     if as_json:
-        nodes = [{"node": each.place, "id": each.node_id, "former_id": each.former_id} for each in adopted]
-        say(machine.text({"adopted": nodes, "notes": list(told)}))
+        nodes = [{"node": each.location, "id": each.node_id, "former_id": each.former_id} for each in adopted]
+        say(machine.text({"adopted": nodes, "notes": list(next_steps)}))
         return
     for each in adopted:
-        say(f"{each.place}  {each.node_id}  (was {each.former_id[:8]})")
-    for line in told:
+        say(f"{each.location}  {each.node_id}  (was {each.former_id[:8]})")
+    for line in next_steps:
         say(line)

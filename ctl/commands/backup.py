@@ -12,7 +12,7 @@ from ctl.commands.backup_check import check_folder, check_one, list_folder, show
 from ctl.commands.backup_options import keep_of, keep_options, seconds, store_of, store_options
 from ctl.commands.backup_series import Repeating
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
-from ctl.commands.pages import html_option, refuse_unwritable, write_pages
+from ctl.commands.pages import html_option, require_writable, write_pages
 from ctl.errors import UsageError
 from ctl.execute.backup.files import check_new, remove_abandoned
 from ctl.execute.backup.schedule import RestoreTest, Schedule
@@ -81,12 +81,12 @@ def command(where: Path, **options: Any) -> None:
         return
     repeats = bool(keep or store.store or options["every"])
     if not repeats:
-        _refuse_max_age(options)
+        _check_max_age(options)
         check_new(where)
     if options["html"] is not None:
-        refuse_unwritable([options["html"]])
-    place = target(options["addr"], options["directory"], options["user"], options["password"])
-    ask = Ask(place.seeds, place.credentials, where, options["from_replicas"], options["timeout"])
+        require_writable([options["html"]])
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    ask = Ask(cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"])
     if options["dry_run"]:
         _show_sources(ask, as_json=options["as_json"])
     elif repeats:
@@ -107,17 +107,17 @@ def _only_look(where: Path, test: RestoreTest | None, store: Store, options: Map
     if html is not None and is_folder:
         raise UsageError("--html shows one backup", f"Name it: ctl cluster backup --verify {where}/NAME")
     if html is not None:
-        refuse_unwritable([html])
+        require_writable([html])
     if options["list_only"]:
         list_folder(where, options["max_age"], as_json=as_json)
     elif is_folder:
         check_folder(where, store, test, options["max_age"], as_json=as_json)
     else:
-        _refuse_max_age(options)
+        _check_max_age(options)
         _write_page(html, check_one(where, test, as_json=as_json), where, as_json=as_json)
 
 
-def _refuse_max_age(options: Mapping[str, Any]) -> None:
+def _check_max_age(options: Mapping[str, Any]) -> None:
     """Rejects --max-age where it would have no effect. Raises UsageError."""
     if options["max_age"]:
         raise UsageError("--max-age is for a folder of backups", "Add --keep-daily N, or leave it out.")

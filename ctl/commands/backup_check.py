@@ -49,12 +49,12 @@ def check_one(where: Path, test: RestoreTest | None, *, as_json: bool) -> Manife
 
 
 def show_one(
-    manifest: Manifest, where: Path, words: dict[str, machine.Json], compared: int | None, *, as_json: bool
+    manifest: Manifest, where: Path, details: dict[str, machine.Json], compared: int | None, *, as_json: bool
 ) -> None:
     """`compared` is the number of keys that matched in a test restore; None if there was no test."""
     if as_json:
         tested = {} if compared is None else {"tested_keys": compared}
-        say(machine.text({**words, **show.manifest_document(manifest, where), **tested}))
+        say(machine.text({**details, **show.manifest_document(manifest, where), **tested}))
         return
     show.print_manifest(stdout(), manifest, where)
     if compared is not None:

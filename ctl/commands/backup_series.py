@@ -47,7 +47,7 @@ class Repeating:
             except UsageError:
                 raise
             except CtlError as error:
-                self._tell_failure(error)
+                self._report_failure(error)
                 wait_s = min(self.every_s, RETRY_S)
 
     def _due_in_s(self, every_s: float) -> float:
@@ -86,7 +86,7 @@ class Repeating:
             page = backup_page(added.manifest, self.schedule.folder / added.name)
             write_pages({self.html: page}, quiet=self.as_json)
 
-    def _tell_failure(self, error: CtlError) -> None:
+    def _report_failure(self, error: CtlError) -> None:
         if self.as_json:
             say(json_text({"error": error.text, "hint": error.hint or None, "status": error.status}))
         else:

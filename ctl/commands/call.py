@@ -19,7 +19,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 
 
 @click.command("call", cls=PassingVerb, example="ctl cluster call --node primaries CONFIG GET maxmemory")
-@click.argument("words", nargs=-1, required=True, metavar="CMD...", type=click.UNPROCESSED)
+@click.argument("args", nargs=-1, required=True, metavar="CMD...", type=click.UNPROCESSED)
 @click.option(
     "--node", type=node_name, default="all", show_default=True, help="all, primaries, replicas, or one node."
 )
@@ -28,7 +28,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 @click.pass_context
 def command(
     ctx: click.Context,
-    words: tuple[str, ...],
+    args: tuple[str, ...],
     node: str,
     addr: Addresses | None,
     directory: Path,
@@ -46,7 +46,7 @@ def command(
     async def ask() -> list[Answer]:
         async with where.fleet() as fleet:
             chosen = select(await gather(fleet, where.seeds), node)
-            return await call_each(fleet, [member.address for member in chosen if member.address], words)
+            return await call_each(fleet, [member.address for member in chosen if member.address], args)
 
     answers = run(ask)
     if as_json:

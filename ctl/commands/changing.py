@@ -20,7 +20,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
-from ctl.commands.pages import html_option, refuse_unwritable, write_pages
+from ctl.commands.pages import html_option, require_writable, write_pages
 from ctl.commands.sentinels import sentinel_target, watch_options
 from ctl.errors import CtlError
 from ctl.execute.change import Result, Where, check_may_begin, run_change
@@ -28,19 +28,19 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.journal import at_work, unfinished
 from ctl.execute.sentinel.gather import Watch
+from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
-from ctl.execute.slots.room import find_shortages
+from ctl.plan.capacity import may_evict, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
-from ctl.plan.room import may_evict, refuse_shortages
 from ctl.render import machine, sentinel
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
 from ctl.render.console import say, stderr, stdout
-from ctl.render.progress import noting
-from ctl.render.words import duration
+from ctl.render.formatting import duration
+from ctl.render.progress import progress_with_notes
 from ctl.sentinels import WatchedSnapshot
 from ctl.snapshot import ClusterSnapshot
 
@@ -100,7 +100,7 @@ class Terms:
         return "ctl sentinel" if self.watch else "ctl cluster"
 
     @property
-    def place(self) -> Where:
+    def location(self) -> Where:
         where = self.where
         return Where(
             where.seeds,
@@ -176,21 +176,21 @@ def propose(terms: Terms, change: Change) -> None:
 
 def ask_and_run(change: Change, terms: Terms) -> None:
     """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
-    snapshot = run(terms.place.look)
+    snapshot = run(terms.location.look)
     # The lock rejects a change that is still running, and can name who runs it.
-    stopped = [each for each in unfinished(terms.place.journals, snapshot) if not at_work(each)]
+    stopped = [each for each in unfinished(terms.location.journals, snapshot) if not at_work(each)]
     check_may_begin(change, snapshot, stopped)
     if not terms.as_json:
         print_plan(stderr(), change)
     confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
-    carry_out(terms, lambda on_event: run_change(terms.place, change, on_event))
+    carry_out(terms, lambda on_event: run_change(terms.location, change, on_event))
 
 
 async def build(
     fleet: Fleet, snapshot: ClusterSnapshot, verb: str, title: str, steps: tuple[Step, ...], *risks: str
 ) -> Change:
     """Builds a change from `steps`, with a cost estimate for each move. Raises CtlError, also if a node has
-    no room for what it would get.
+    no capacity for what it would get.
     """
     moves = [step for step in steps if isinstance(step, Move)]
     costs = await costs_of(fleet, snapshot, moves)
@@ -202,7 +202,7 @@ async def build(
         by_key = any(may_evict(snapshot, move.target) for move in moves)
     else:
         by_key = False
-        refuse_shortages(shortages)
+        require_no_shortages(shortages)
     atomic = costs.atomic and not by_key and not options.get("no_atomic")
     risks = (*risks_of(snapshot, moves, atomic=atomic), *(f"{text}." for text in shortages), *risks)
     return Change(verb, title, Roster.of(snapshot), steps, risks)
@@ -240,19 +240,19 @@ def _write(path: Path, change: Change) -> None:
 
 def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]]) -> None:
     """Runs the change and shows the outcome. Raises CtlError."""
-    told: list[Progress] = []
+    reports: list[Progress] = []
     if terms.html is not None:
-        refuse_unwritable([terms.html])
-    with noting(quiet=terms.as_json) as (on_event, notes):
+        require_writable([terms.html])
+    with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
 
-        def note(event: ChangeEvent) -> None:
+        def record(event: ChangeEvent) -> None:
             if isinstance(event, Progress):
-                told.append(event)
+                reports.append(event)
             on_event(event)
 
-        result = run(lambda: running(note))
+        result = run(lambda: running(record))
     if terms.html is not None:
-        text = change_page(result.change, result.direction, result.snapshot, result.took_ms, told)
+        text = change_page(result.change, result.direction, result.snapshot, result.took_ms, reports)
         write_pages({terms.html: text}, quiet=terms.as_json)
     if terms.as_json:
         say(machine.text({**_document(result), "notes": notes}))
@@ -295,7 +295,9 @@ def _upgraded(result: Result) -> list[dict[str, machine.Json]]:
 def _document(result: Result) -> dict[str, machine.Json]:
     more: dict[str, machine.Json] = {}
     after = result.snapshot
-    whole = sentinel.document(after.watched) if isinstance(after, WatchedSnapshot) else machine.cluster(after)
+    cluster_document = (
+        sentinel.document(after.watched) if isinstance(after, WatchedSnapshot) else machine.cluster(after)
+    )
     if result.change.restarts:
         more = {"upgraded": _upgraded(result), "writes_refused_ms": result.writes_refused_ms or 0}
     return {
@@ -311,5 +313,5 @@ def _document(result: Result) -> dict[str, machine.Json]:
         "atomic_slots": result.atomic_slots,
         "longest_pause_ms": result.longest_pause_ms,
         "took_ms": result.took_ms,
-        **whole,
+        **cluster_document,
     }

@@ -10,14 +10,14 @@ from ctl.commands.common import (
     Addresses,
     Target,
     Verb,
+    addresses_argument,
     json_option,
-    places_argument,
     run,
     target,
     target_options,
 )
-from ctl.commands.findings import fail_on_option, tell
-from ctl.commands.unfinished import tell_unfinished
+from ctl.commands.findings import fail_on_option, report_findings
+from ctl.commands.unfinished import unfinished_findings
 from ctl.execute.inspection import inspect
 from ctl.inspection import Inspection
 from ctl.plan.check import check
@@ -26,7 +26,7 @@ from ctl.plan.findings.stopped import suggest_start
 
 @click.command("check", cls=Verb, example="ctl cluster check 10.0.0.1:6379")
 @fail_on_option
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(
@@ -46,8 +46,8 @@ def command(
     looked = run(lambda: look_closely(where))
     findings = suggest_start(check(looked), looked.snapshot, where.startable)
     found = {finding.code for finding in findings}
-    findings += [each for each in tell_unfinished(where.local, looked.snapshot) if each.code not in found]
-    tell(looked.snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
+    findings += [each for each in unfinished_findings(where.local, looked.snapshot) if each.code not in found]
+    report_findings(looked.snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
 
 
 async def look_closely(where: Target) -> Inspection:

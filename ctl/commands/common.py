@@ -25,9 +25,9 @@ from click.core import ParameterSource
 from ctl.commands.addresses import Addresses as Addresses
 from ctl.commands.addresses import addresses, login_in_urls
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
-from ctl.execute.fleet import Credentials, Fleet, telling
+from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.gather import gather
-from ctl.execute.local.cluster import LocalCluster, load, refuse_copy
+from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
 from ctl.render.console import say
 from ctl.snapshot import Address, ClusterSnapshot
@@ -35,8 +35,8 @@ from ctl.text import one_line, without_urls
 
 DEFAULT_DIRECTORY = "data/shoal"
 TLS = "ctl.tls"
-PLACES = "ctl.places"
-STOPPING_NOTED_S = 0.7
+ADDRESSES = "ctl.addresses"
+STOPPING_NOTICE_S = 0.7
 STOPPING = "ctl: stopping after the current step"
 ANSWER_WITHIN_S = 2.0
 """How long to wait for a confirmation on a pipe. An open but silent pipe counts as no answer."""
@@ -101,9 +101,9 @@ def _for_this_cluster(ctx: click.Context, hint: str) -> str:
     for name, option in (("addr", "--addr"), ("directory", "--dir")):
         value = ctx.params.get(name)
         if value and ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE:
-            place = ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
-            return hint.replace(" resume`", f" resume {option} {shlex.quote(place)}`").replace(
-                " rollback`", f" rollback {option} {shlex.quote(place)}`"
+            text = ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
+            return hint.replace(" resume`", f" resume {option} {shlex.quote(text)}`").replace(
+                " rollback`", f" rollback {option} {shlex.quote(text)}`"
             )
     return hint
 
@@ -264,16 +264,16 @@ def target_options(function: Decorated, *, key_option: str = "--key") -> Decorat
     return addr(directory_option(credentials_options(function, key_option=key_option)))
 
 
-def places_argument(function: Decorated) -> Decorated:
+def addresses_argument(function: Decorated) -> Decorated:
     """Accepts `HOST:PORT…` after the verb, equivalent to --addr, for verbs without other arguments. `target`
     reads it from the context.
     """
 
     def keep(ctx: click.Context, _parameter: click.Parameter, value: tuple[Addresses, ...]) -> None:
-        ctx.meta[PLACES] = tuple(place for places in value for place in places)
+        ctx.meta[ADDRESSES] = tuple(address for group in value for address in group)
 
     argument = click.argument(
-        "places", nargs=-1, type=addresses, metavar="[HOST:PORT]...", expose_value=False, callback=keep
+        "addresses", nargs=-1, type=addresses, metavar="[HOST:PORT]...", expose_value=False, callback=keep
     )
     return argument(function)
 
@@ -301,7 +301,7 @@ def seeds_of(addr: Addresses | None) -> Addresses:
     from_outside = ctx.get_parameter_source("addr") == ParameterSource.ENVIRONMENT
     if from_outside and is_typed("directory"):
         addr = None
-    return ctx.meta.get(PLACES) or addr or ()
+    return ctx.meta.get(ADDRESSES) or addr or ()
 
 
 def is_typed(parameter: str) -> bool:
@@ -312,7 +312,7 @@ def is_typed(parameter: str) -> bool:
 def local_cluster(directory: Path) -> LocalCluster:
     """Raises UsageError if `directory` holds no cluster, CtlError if it holds a copy of one."""
     cluster = any_local_cluster(directory)
-    refuse_copy(cluster)
+    require_original(cluster)
     return cluster
 
 
@@ -337,11 +337,11 @@ def finished_cluster(directory: Path) -> LocalCluster:
     `destroy` can handle what is left then.
     """
     cluster = local_cluster(directory)
-    refuse_unfinished(cluster)
+    require_created(cluster)
     return cluster
 
 
-def refuse_unfinished(cluster: LocalCluster) -> None:
+def require_created(cluster: LocalCluster) -> None:
     """Raises CtlError if the cluster's creation failed."""
     if cluster.phase == "failed":
         raise CtlError(
@@ -369,7 +369,7 @@ def run(
     try:
         return trio.run(_interruptible, function, ends)
     except BaseExceptionGroup as group:
-        raise telling(group) from None
+        raise primary_exception(group) from None
 
 
 async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequence[signal.Signals]) -> Result:
@@ -383,7 +383,7 @@ async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequen
             async def cancel_on_interrupt() -> None:
                 async for _ in interrupts:
                     scope.cancel()
-                    await trio.sleep(STOPPING_NOTED_S)
+                    await trio.sleep(STOPPING_NOTICE_S)
                     with suppress(OSError):  # the terminal may be gone
                         # Not click.echo, which bypasses a progress display and would write into its line.
                         print(STOPPING, file=sys.stderr)

@@ -42,11 +42,11 @@ from ctl.execute.local.start import start_nodes
 from ctl.execute.runner import run as run_plan
 from ctl.plan.create import Layout, plan_create, plan_layout
 from ctl.plan.durable import durable_directives
-from ctl.plan.engines import refuse_clash
+from ctl.plan.engines import check_compatible
 from ctl.plan.equip import differences
 from ctl.plan.steps import Note, OnEvent
 from ctl.render import created
-from ctl.render.progress import noting, progress
+from ctl.render.progress import progress, progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
 
 DIRECTIVES = "ctl.directives"
@@ -121,7 +121,7 @@ def command(
     directives = ctx.meta.get(DIRECTIVES, [])
     terms = Terms(timeout, if_missing, yes, as_json)
     if addresses:
-        _refuse_local_options(ctx, directives)
+        _reject_local_options(ctx, directives)
         _make_of_running(addresses, replicas, given, terms)
         return
     spec = _local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
@@ -143,7 +143,7 @@ def _make_of_running(
     addresses: tuple[Address, ...], replicas: int, credentials: Credentials, terms: Terms
 ) -> None:
     if terms.if_missing:
-        with noting(quiet=terms.as_json) as (on_event, notes):
+        with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
             there = run(lambda: _find(addresses, credentials, on_event, terms.timeout_s))
         if there is not None:
             created.show(there, notes, as_json=terms.as_json)
@@ -159,7 +159,7 @@ def _make_of_running(
 
 def _make_local(spec: LocalSpec, terms: Terms, *, named: bool) -> None:
     there = existing_local(spec) if terms.if_missing else None
-    with noting(quiet=terms.as_json) as (on_event, notes):
+    with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
         if there is None:
             cluster, snapshot = run(lambda: create_local(spec, on_event, timeout_s=terms.timeout_s))
         else:
@@ -191,7 +191,7 @@ def _local_spec(
     credentials: Credentials,
 ) -> LocalSpec:
     parsed = parse_options(node_option, directives)
-    refuse_host(host, parsed)
+    check_host(host, parsed)
     if durable:
         parsed = with_durable(parsed, replicas, server)
     return LocalSpec(
@@ -206,7 +206,7 @@ def _local_spec(
     )
 
 
-def refuse_host(host: str, directives: Sequence[Directive]) -> None:
+def check_host(host: str, directives: Sequence[Directive]) -> None:
     """Raises UsageError if clients could not use local nodes on `host`."""
     if host in WILDCARDS:
         raise UsageError(
@@ -231,7 +231,7 @@ def with_durable(given: Sequence[Directive], replicas: int, server: str | None) 
     return [*(each for each in durable_directives(replicas).items() if each[0] not in names), *given]
 
 
-def _refuse_local_options(ctx: click.Context, directives: list[str]) -> None:
+def _reject_local_options(ctx: click.Context, directives: list[str]) -> None:
     given = [name for name in LOCAL_ONLY if ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE]
     if given or directives:
         option = f"--{given[0].replace('_', '-')}" if given else "directives after --"
@@ -253,11 +253,11 @@ async def _plan(addresses: tuple[Address, ...], replicas: int, credentials: Cred
     async with Fleet(credentials) as fleet:
         nodes = await ask_empty(fleet, await resolve(addresses))
         layout = plan_layout(nodes, replicas)
-        together = ClusterSnapshot(tuple(nodes))
-        refuse_clash(
-            {member.server for member in together.members}, "Name nodes that run the same server, or Shoal."
+        combined = ClusterSnapshot(tuple(nodes))
+        check_compatible(
+            {member.server for member in combined.members}, "Name nodes that run the same server, or Shoal."
         )
-        drift = differences(await inspection_of(fleet, together, count_keys=False))
+        drift = differences(await inspection_of(fleet, combined, count_keys=False))
         return replace(layout, notes=(*layout.notes, *drift))
 
 

@@ -21,15 +21,15 @@ from ctl.commands.common import (
     Addresses,
     Target,
     Verb,
+    addresses_argument,
     json_option,
-    places_argument,
     run,
     target,
     target_options,
 )
 from ctl.commands.dashboard_site import Site
 from ctl.errors import UsageError
-from ctl.execute.dashboard.access import USER, Gate, is_this_machine
+from ctl.execute.dashboard.access import USER, AccessControl, is_this_machine
 from ctl.execute.dashboard.changer import Changer, environment_of
 from ctl.execute.dashboard.details import CloserLooks
 from ctl.execute.dashboard.observer import Observer
@@ -68,7 +68,7 @@ PEM = click.Path(dir_okay=False)
     show_envvar=True,
     help=f"Password for the browser, as user {USER}.",
 )
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(
@@ -133,23 +133,23 @@ class Show:
             async with where.fleet() as fleet, aclosing(sampler), trio.open_nursery() as nursery:
                 observer = Observer(sampler.sample, CloserLooks(fleet).look, where.local, self.interval_s)
                 await observer.first()
-                gate = Gate(self.password, self.tls is not None)
+                access = AccessControl(self.password, self.tls is not None)
                 environment = environment_of(where.credentials, where.seeds, where.local)
                 changer = Changer(environment, nursery, Path(directory)) if self.allow_changes else None
-                site = Site(gate, observer, changer, self.interval_s)
+                site = Site(access, observer, changer, self.interval_s)
                 listeners = await listen(self.host, self.port)
                 nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls))
                 nursery.start_soon(observer.run)
                 root = self._root(port_of(listeners))
-                self._tell(f"{root}/{gate.token}/")
+                self._print_url(f"{root}/{access.token}/")
                 if self.browser and has_screen():
-                    await trio.to_thread.run_sync(webbrowser.open, f"{root}/{gate.once}")
+                    await trio.to_thread.run_sync(webbrowser.open, f"{root}/{access.once}")
 
     def _root(self, port: int) -> str:
         host = socket.gethostname() if self.host in ("0.0.0.0", "::") else self.host
         return f"{'https' if self.tls else 'http'}://{Address(host, port)}"
 
-    def _tell(self, url: str) -> None:
+    def _print_url(self, url: str) -> None:
         say(json_text({"url": url}) if self.as_json else url)
         sys.stdout.flush()
 

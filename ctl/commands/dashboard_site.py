@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator
 from importlib.resources import files
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute.dashboard.access import HEADERS, Gate, text
+from ctl.execute.dashboard.access import HEADERS, AccessControl, text
 from ctl.execute.dashboard.changer import Changer
 from ctl.execute.dashboard.observer import Observer
 from ctl.execute.dashboard.web import Reply, Request
@@ -27,10 +27,12 @@ CHANGES = "changes/"
 
 
 class Site:
-    """Answers the requests that the gate admits. Without a `changer` the site is read-only."""
+    """Answers the requests that `access` admits. Without a `changer` the site is read-only."""
 
-    def __init__(self, gate: Gate, observer: Observer, changer: Changer | None, interval_s: float) -> None:
-        self._gate = gate
+    def __init__(
+        self, access: AccessControl, observer: Observer, changer: Changer | None, interval_s: float
+    ) -> None:
+        self._access = access
         self._observer = observer
         self._changer = changer
         self._interval_s = interval_s
@@ -41,7 +43,7 @@ class Site:
         }
 
     async def answer(self, request: Request) -> Reply:
-        if refusal := self._gate.refusal(request):
+        if refusal := self._access.refusal(request):
             return refusal
         _, _, name = request.path.lstrip("/").partition("/")
         if request.method == "POST" and name.startswith(CHANGES):
@@ -71,10 +73,10 @@ class Site:
             yield event("look", {**seen, "doing": self._doing()})
             if observer.closer is not None and observer.closer is not closer:
                 closer = observer.closer
-                told = dashboard.closer(
+                document = dashboard.closer(
                     closer.examination, closer.busiest, closer.costliest, moving=closer.moving
                 )
-                yield event("closer", told)
+                yield event("closer", document)
             if observer.takeovers is not takeovers:
                 takeovers = observer.takeovers
                 yield event("failovers", dashboard.failovers(takeovers))
@@ -83,13 +85,17 @@ class Site:
     async def _change(self, what: str, body: bytes) -> Reply:
         changer = self._changer
         if changer is None:
-            return _told(403, {"error": "this page is read-only", "hint": "Start it with --allow-changes."})
+            return _json_reply(
+                403, {"error": "this page is read-only", "hint": "Start it with --allow-changes."}
+            )
         try:
             match what:
                 case "plan":
                     verb, values = _wish(body)
                     number, planned = await changer.plan(verb, values)
-                    return _told(200, {"number": number, "command": planned.command, **planned.document})
+                    return _json_reply(
+                        200, {"number": number, "command": planned.command, **planned.document}
+                    )
                 case "run":
                     changer.run(_number(body))
                 case "resume":
@@ -101,21 +107,21 @@ class Site:
                 case _:
                     return text(404, "There is no such change.")
         except CtlError as error:
-            return _told(409, {"error": error.text, "hint": error.hint or None})
-        return _told(202, self._doing())
+            return _json_reply(409, {"error": error.text, "hint": error.hint or None})
+        return _json_reply(202, self._doing())
 
     def _doing(self) -> Json:
         """The state of the change requested on the page, and the outcome of the last one."""
         changer = self._changer
         if changer is None:
             return None
-        told: Json = None
+        document: Json = None
         if ended := changer.outcome:
-            told = {"command": ended.command, "status": ended.status, **ended.document}
-        return {"running": changer.running, "stopping": changer.stopping, "outcome": told}
+            document = {"command": ended.command, "status": ended.status, **ended.document}
+        return {"running": changer.running, "stopping": changer.stopping, "outcome": document}
 
 
-def _told(status: int, document: Json) -> Reply:
+def _json_reply(status: int, document: Json) -> Reply:
     return Reply(status, "application/json", json_text(document).encode(), HEADERS)
 
 

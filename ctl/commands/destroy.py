@@ -20,7 +20,7 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
 from ctl.render import machine
 from ctl.render.console import say
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 
 
 @click.command("destroy", cls=Verb, example="ctl cluster destroy --yes")

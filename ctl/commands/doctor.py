@@ -11,18 +11,18 @@ from ctl.commands.common import (
     Decorated,
     Target,
     Verb,
+    addresses_argument,
     json_option,
-    places_argument,
     run,
     target,
     target_options,
 )
-from ctl.commands.findings import fail_on_option, tell
+from ctl.commands.findings import fail_on_option, report_findings
 from ctl.execute.doctor import examine
 from ctl.plan.doctor import diagnose
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.findings.stopped import suggest_start
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 
 
 def sample_option(function: Decorated) -> Decorated:
@@ -38,7 +38,7 @@ def sample_option(function: Decorated) -> Decorated:
 @click.command("doctor", cls=Verb, example="ctl cluster doctor --fail-on error")
 @fail_on_option
 @sample_option
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(
@@ -59,14 +59,14 @@ def command(
     where = target(addr, directory, user, password)
     examination = run(lambda: _examine(where, sample))
     count = examination.sampled_key_count
-    tell(
+    report_findings(
         examination.snapshot,
         suggest_start(diagnose(examination), examination.snapshot, where.startable),
         fail_on=fail_on,
         as_json=as_json,
         facts={"sampled_keys": count},
         advice=True,
-        told_too=f"{plural(count, 'key')} sampled",
+        footer=f"{plural(count, 'key')} sampled",
     )
 
 

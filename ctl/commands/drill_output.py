@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.pages import html_option, refuse_unwritable, write_pages
+from ctl.commands.pages import html_option, require_writable, write_pages
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, CtlError, UsageError
 from ctl.plan.drill_report import Limits, Report
 from ctl.render import machine
@@ -51,7 +51,7 @@ def pages_of(options: Mapping[str, Any], *, history: Path | None) -> Pages:
     """The report files to write. Raises CtlError if one cannot be written, or would replace the history."""
     wanted = ((options["report"], page), (options["html"], lambda report, _: drill_page(report)))
     pages = {path: write for path, write in wanted if path is not None}
-    refuse_unwritable(pages)
+    require_writable(pages)
     if history is not None and history.resolve() in map(Path.resolve, pages):
         raise UsageError(f"the report would overwrite the history in {history}", "Give it another name.")
     return pages

@@ -9,7 +9,7 @@ import click
 
 from ctl.commands.common import Target, confirm, json_option, run, target, target_options, yes_option
 from ctl.commands.drill_output import FILE, limits_of, pages_of, report_options, show
-from ctl.commands.sentinels import as_sentinel_options, own_options, refuse_own_options, sentinel_target
+from ctl.commands.sentinels import as_sentinel_options, own_options, reject_sentinel_options, sentinel_target
 from ctl.execute.drill.run import Terms, run_drill
 from ctl.execute.gather import gather
 from ctl.execute.sentinel.gather import Watch
@@ -17,7 +17,7 @@ from ctl.execute.settings import node_timeout
 from ctl.plan.drill import Drill, Kind, plan_drill
 from ctl.plan.drill_audit import audit
 from ctl.plan.drill_report import Limits
-from ctl.plan.sentinel.settle import unsettled
+from ctl.plan.sentinel.convergence import unmet_condition
 from ctl.plan.steps import PlanError
 from ctl.render.console import stderr
 from ctl.render.drill import print_plan
@@ -73,7 +73,7 @@ def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
     if options.get("sentinel"):
         where, watch = _watched(options)
     else:
-        refuse_own_options(options)
+        reject_sentinel_options(options)
         where = target(options["addr"], options["directory"], options["user"], options["password"])
         watch = None
     pages = pages_of(options, history=options["history"])
@@ -100,7 +100,7 @@ def _watched(options: dict[str, Any]) -> tuple[Target, Watch]:
 async def _plan_watched(watch: Watch, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, SentinelSnapshot]:
     async with watch.party() as party:
         snapshot = await party.look()
-    if missing := unsettled(snapshot, len(snapshot.servers.members), snapshot.sentinel_count):
+    if missing := unmet_condition(snapshot, len(snapshot.servers.members), snapshot.sentinel_count):
         raise PlanError(
             f"the servers are not healthy: {missing}",
             "A drill needs healthy servers. See `ctl sentinel check`.",

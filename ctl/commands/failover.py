@@ -25,8 +25,8 @@ from ctl.plan.failover import Failover, Mode, already_promoted, plan_failover
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.render import machine
 from ctl.render.console import say
+from ctl.render.formatting import duration
 from ctl.render.progress import progress
-from ctl.render.words import duration
 from ctl.snapshot import ClusterSnapshot, Member
 
 

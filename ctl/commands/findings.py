@@ -13,7 +13,7 @@ from ctl.plan.findings.finding import Finding
 from ctl.render import machine, sentinel
 from ctl.render.cluster import print_findings, summary
 from ctl.render.console import say, stdout
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from ctl.sentinels import SentinelSnapshot
 from ctl.snapshot import ClusterSnapshot
 
@@ -30,37 +30,37 @@ def fail_on_option(function: Decorated) -> Decorated:
     )(function)
 
 
-def tell(
+def report_findings(
     snapshot: ClusterSnapshot | SentinelSnapshot,
     findings: Sequence[Finding],
     *,
     fail_on: str,
     as_json: bool,
     facts: Mapping[str, machine.Json],
-    told_too: str = "",
+    footer: str = "",
     advice: bool = False,
 ) -> None:
-    """Prints the findings. `facts` go into the JSON document, `told_too` into the last line. With `advice`,
+    """Prints the findings. `facts` go into the JSON document, `footer` into the last line. With `advice`,
     warnings do not affect the health shown in the headline.
 
     Exits with status 1 if there is a problem of severity `fail_on` or worse.
     """
     known = [each for each in findings if each.severity == "error" or not advice]
     if isinstance(snapshot, SentinelSnapshot):
-        whole, headline = sentinel.document(snapshot), sentinel.summary(snapshot)
+        cluster_document, headline = sentinel.document(snapshot), sentinel.summary(snapshot)
     else:
-        whole, headline = machine.cluster(snapshot), summary(snapshot, known)
+        cluster_document, headline = machine.cluster(snapshot), summary(snapshot, known)
     problems = [finding for finding in findings if finding.is_problem]
     if as_json:
         listed = [machine.finding(finding) for finding in findings]
-        document = {"ok": not problems, "findings": listed, **facts, **whole}
+        document = {"ok": not problems, "findings": listed, **facts, **cluster_document}
         say(machine.text(document))
     else:
         console = stdout()
         console.print(headline)
         print_findings(console, findings)
         counted = Counter(finding.severity for finding in problems)
-        told = " and ".join(plural(number, severity) for severity, number in counted.items())
-        console.print(" · ".join(filter(None, (told or "no problems found", told_too))))
+        counts = " and ".join(plural(number, severity) for severity, number in counted.items())
+        console.print(" · ".join(filter(None, (counts or "no problems found", footer))))
     if any(finding.severity == "error" or fail_on == "warning" for finding in problems):
         click.get_current_context().exit(EXIT_FAILED)

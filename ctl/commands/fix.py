@@ -21,7 +21,7 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.errors import EXIT_FAILED, CtlError
-from ctl.execute.fix import carry_out, collisions_of, settled_inspection
+from ctl.execute.fix import carry_out, collisions_of, stable_inspection
 from ctl.inspection import Inspection
 from ctl.plan.change_file import to_json
 from ctl.plan.check import check
@@ -33,8 +33,8 @@ from ctl.render import machine
 from ctl.render.cluster import print_findings
 from ctl.render.console import say, stderr, stdout
 from ctl.render.fix import document, print_diagnosis, print_left
+from ctl.render.formatting import plural
 from ctl.render.progress import progress
-from ctl.render.words import plural
 
 # After a repair, the change needs a moment to reach all nodes, and the cluster to accept commands again.
 AFTERWARDS_S = 5.0
@@ -121,7 +121,7 @@ def command(
 
 async def _diagnose(where: Target, wishes: Wishes, patience_s: float) -> tuple[Inspection, Diagnosis]:
     async with where.fleet() as fleet:
-        looked = await settled_inspection(fleet, where.seeds, patience_s=patience_s)
+        looked = await stable_inspection(fleet, where.seeds, patience_s=patience_s)
         return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
 
 
@@ -138,7 +138,7 @@ async def _repair(
         await carry_out(
             diagnosis.change, fleet, where.credentials, where.seeds, on_event, timeout_s=timeout_s
         )
-        looked = await settled_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
+        looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
         wishes = Wishes(wishes.cover_uncovered, wishes.keep)
         return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
 

@@ -10,8 +10,8 @@ from ctl.commands.common import (
     Addresses,
     Target,
     Verb,
+    addresses_argument,
     json_option,
-    places_argument,
     run,
     target,
     target_options,
@@ -49,7 +49,7 @@ KEYS_MAX = 64  # the most keys that a node reports
     show_default=True,
     help="Sample one in this many commands, to spare busy nodes.",
 )
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(

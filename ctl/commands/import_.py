@@ -138,9 +138,9 @@ def _order(options: dict[str, Any]) -> Order:
     mode: Mode = (
         "cutover" if options["cutover"] else "live" if live else "scan" if options["scan"] else "copy"
     )
-    place = target(options["addr"], options["directory"], options["user"], options["password"])
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     return Order(
-        Into(place.seeds, place.credentials, existing, options["ignore_maxmemory"]),
+        Into(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"]),
         _source_credentials(options),
         mode,
         options["db"],

@@ -10,9 +10,9 @@ from ctl.commands.common import (
     GLANCE_S,
     Addresses,
     Verb,
+    addresses_argument,
     json_option,
     look,
-    places_argument,
     run,
     target,
     target_options,
@@ -23,7 +23,7 @@ from ctl.render.console import say, stdout
 
 
 @click.command("nodes", cls=Verb, example="ctl cluster nodes 10.0.0.1:6379")
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(

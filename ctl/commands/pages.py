@@ -21,7 +21,7 @@ def html_option(function: Decorated) -> Decorated:
     return click.option("--html", type=path, metavar="FILE", help=help_text)(function)
 
 
-def refuse_unwritable(paths: Iterable[Path]) -> None:
+def require_writable(paths: Iterable[Path]) -> None:
     """Raises CtlError if a path's directory is missing. Call it before doing any work."""
     for path in paths:
         if not path.absolute().parent.is_dir():

@@ -14,9 +14,9 @@ from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.execute.slots.loads import loads_of
 from ctl.plan.change import Change
-from ctl.plan.moves import primary_named, refuse_unless_settled
+from ctl.plan.moves import primary_named, require_stable_slots
 from ctl.plan.rebalance import THRESHOLD_PERCENT, plan_rebalance, shares_of
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
 
@@ -54,7 +54,7 @@ def command(weights: tuple[str, ...], use_empty: bool, threshold: float, by: Any
     named = dict(_weights(weights))
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
-        refuse_unless_settled(snapshot)
+        require_stable_slots(snapshot)
         by_id: dict[str, float] = {}
         for name, weight in named.items():
             node = primary_named(snapshot, name, "have").node_id
@@ -73,11 +73,11 @@ def command(weights: tuple[str, ...], use_empty: bool, threshold: float, by: Any
     make_change(Terms.of(options), plan)
 
 
-def _weights(words: Iterable[str]) -> Iterable[tuple[str, float]]:
+def _weights(args: Iterable[str]) -> Iterable[tuple[str, float]]:
     """Parses `NODE=W`. Raises UsageError for any other form, a negative weight, or a repeated node."""
     seen: set[str] = set()
-    for word in words:
-        name, equals, text = word.rpartition("=")
+    for arg in args:
+        name, equals, text = arg.rpartition("=")
         name = node_name(name)
         try:
             weight = float(text)

@@ -14,7 +14,7 @@ from ctl.execute.fleet import Fleet
 from ctl.plan.change import Change
 from ctl.plan.moves import parse_slots
 from ctl.plan.reshard import plan_reshard
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
 

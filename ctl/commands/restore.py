@@ -31,7 +31,7 @@ from ctl.plan.restore import Existing, Outcome, Restore
 from ctl.render import backup as show
 from ctl.render import machine
 from ctl.render.console import say, stderr, stdout
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 
 
 @click.command("restore", cls=Verb, example="ctl cluster restore ../backup-1 --replace")
@@ -53,8 +53,8 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     """
     as_json = options["as_json"]
     existing = existing_of(replace=replace, skip=skip_existing)
-    place = target(options["addr"], options["directory"], options["user"], options["password"])
-    into = Into(place.seeds, place.credentials, existing, options["ignore_maxmemory"])
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    into = Into(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
     where = found(Path(where.absolute()), store_of(options))
     manifest = check(where, as_json=as_json)
     plan = run(lambda: look_at(into, manifest))
@@ -118,7 +118,7 @@ def finish(outcome: Outcome, *, as_json: bool) -> None:
         say(machine.text(show.outcome_document(outcome)))
     else:
         show.print_outcome(stdout(), outcome)
-    if outcome.whole:
+    if outcome.is_complete:
         return
     if as_json:
         click.get_current_context().exit(EXIT_FAILED)

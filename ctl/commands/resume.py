@@ -34,4 +34,4 @@ def go_on(terms: Terms) -> None:
         return
     if not terms.as_json:
         print_plan(stderr(), found.change)
-    carry_out(terms, lambda on_event: resume(terms.place, found, on_event))
+    carry_out(terms, lambda on_event: resume(terms.location, found, on_event))

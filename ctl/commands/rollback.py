@@ -35,4 +35,4 @@ def undo(terms: Terms) -> None:
     if not terms.as_json:
         print_plan(stderr(), found.change)
     confirm("Undo the steps that were done?", yes=terms.yes, as_json=terms.as_json)
-    carry_out(terms, lambda on_event: rollback(terms.place, found, on_event))
+    carry_out(terms, lambda on_event: rollback(terms.location, found, on_event))

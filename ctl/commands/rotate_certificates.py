@@ -13,7 +13,7 @@ from ctl.commands.common import Verb, run
 from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
 from ctl.execute.local.cluster import AUTHORITIES
-from ctl.execute.tls import bundle, refuse_unfit
+from ctl.execute.tls import bundle, check_certificate
 from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
 from ctl.plan.change import Change, Roster
 from ctl.plan.passwords import NODES, SENTINELS
@@ -74,15 +74,15 @@ def rotate(
         )
 
     async def plan() -> Change:
-        async with terms.place.deployment() as deployment:
-            snapshot = changed = await deployment.look(terms.place.seeds)
+        async with terms.location.deployment() as deployment:
+            snapshot = changed = await deployment.look(terms.location.seeds)
             if isinstance(snapshot, WatchedSnapshot) and not sentinels:
                 changed = snapshot.watched.servers
             current = await deployment.settings(changed, DIRECTIVES)
         steps = plan_certificates(changed, current, pair, authority, both or "", terms.program)
         if local is not None:
             now = next(iter(current.values()))[AUTHORITY]
-            refuse_unfit(*pair, authority or now, local.host)
+            check_certificate(*pair, authority or now, local.host)
             if authority is not None and not terms.dry_run:
                 bundle([now, authority], Path(both or ""))
         whose = counted(snapshot, (NODES, SENTINELS) if sentinels else (NODES,))

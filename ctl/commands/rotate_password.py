@@ -23,15 +23,15 @@ from ctl.plan.passwords import (
     NODES,
     SENTINELS,
     Holding,
+    check_sentinel_password,
+    check_user,
     hash_of,
     is_among,
-    places_of,
+    kinds_to_rotate,
     plan_rotation,
-    refuse_unfit,
-    refuse_user,
     risks_of_rotation,
 )
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from ctl.sentinels import WatchedSnapshot
 from ctl.snapshot import ClusterSnapshot
 
@@ -88,19 +88,19 @@ def command(whose: str, file: Path | None, quiet_s: float, wait_s: float | None,
 def rotate(
     terms: Terms, user: str, file: Path | None, quiet_s: float, wait_s: float | None, only: str | None = None
 ) -> None:
-    """Implements the verb for clusters and sentinels. `only` is as in `places_of`. Raises CtlError."""
+    """Implements the verb for clusters and sentinels. `only` is as in `kinds_to_rotate`. Raises CtlError."""
 
     async def check() -> None:
-        async with terms.place.deployment() as deployment:
+        async with terms.location.deployment() as deployment:
             await _found(terms, deployment, user, only, PATIENCE_S)
 
     new = _new_password(file, user, check)
 
     async def plan() -> Change:
-        async with terms.place.deployment() as deployment:
+        async with terms.location.deployment() as deployment:
             snapshot, holdings, among = await _found(terms, deployment, user, only)
         if terms.watch is not None:
-            refuse_unfit(snapshot, new)
+            check_sentinel_password(snapshot, new)
         steps = plan_rotation(
             snapshot,
             user,
@@ -127,12 +127,12 @@ async def _found(
     """Returns the snapshot, what each affected member knows about `user`, and which kinds of member are
     affected (nodes, sentinels). Raises CtlError if the user's password cannot be changed.
     """
-    snapshot = await deployment.look(terms.place.seeds, patience_s=patience_s)
+    snapshot = await deployment.look(terms.location.seeds, patience_s=patience_s)
     known = await holdings_of(deployment, snapshot, user, (only,) if only else (NODES, SENTINELS))
-    among = places_of(snapshot, known, only)
+    among = kinds_to_rotate(snapshot, known, only)
     theirs = [member.node_id for member in snapshot.members if is_among(member, among)]
     holdings = {node: known[node] for node in theirs if node in known}
-    refuse_user(snapshot, user, holdings)
+    check_user(snapshot, user, holdings)
     return snapshot, holdings, among
 
 
@@ -140,9 +140,9 @@ def counted(snapshot: ClusterSnapshot, among: Collection[str]) -> str:
     """`3 servers and 3 sentinels`."""
     if not isinstance(snapshot, WatchedSnapshot):
         return plural(len(snapshot.members), "node")
-    words = {NODES: "server", SENTINELS: "sentinel"}
+    nouns = {NODES: "server", SENTINELS: "sentinel"}
     many = {kind: sum(is_among(member, (kind,)) for member in snapshot.members) for kind in among}
-    return " and ".join(plural(number, words[kind]) for kind, number in many.items())
+    return " and ".join(plural(number, nouns[kind]) for kind, number in many.items())
 
 
 def _new_password(file: Path | None, user: str, check: Callable[[], Awaitable[None]]) -> str:

@@ -6,10 +6,10 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, json_option, places_argument, run
-from ctl.commands.findings import fail_on_option, tell
+from ctl.commands.common import Verb, addresses_argument, json_option, run
+from ctl.commands.findings import fail_on_option, report_findings
 from ctl.commands.sentinels import sentinel_target, watch_options
-from ctl.commands.unfinished import tell_unfinished
+from ctl.commands.unfinished import unfinished_findings
 from ctl.execute.inspection import inspection_of
 from ctl.execute.sentinel.gather import Watch
 from ctl.inspection import Inspection
@@ -19,7 +19,7 @@ from ctl.sentinels import SentinelSnapshot, WatchedSnapshot
 
 @click.command("check", cls=Verb, example="ctl sentinel check 10.0.0.1:26379")
 @fail_on_option
-@places_argument
+@addresses_argument
 @watch_options
 @json_option
 def command(fail_on: str, as_json: bool, **options: Any) -> None:
@@ -30,8 +30,8 @@ def command(fail_on: str, as_json: bool, **options: Any) -> None:
     """
     where = sentinel_target(options)
     snapshot, inspection = run(lambda: _inspect(where.watch))
-    findings = [*check(snapshot, inspection), *tell_unfinished(where.local, WatchedSnapshot.of(snapshot))]
-    tell(snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
+    findings = [*check(snapshot, inspection), *unfinished_findings(where.local, WatchedSnapshot.of(snapshot))]
+    report_findings(snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
 
 
 async def _inspect(watch: Watch) -> tuple[SentinelSnapshot, Inspection]:

@@ -11,8 +11,8 @@ from ctl.commands.common import credentials, credentials_options, json_option, r
 from ctl.commands.create import (
     DIRECTIVES,
     CreateVerb,
+    check_host,
     durable_option,
-    refuse_host,
     with_durable,
 )
 from ctl.commands.sentinels import directory_option
@@ -21,9 +21,9 @@ from ctl.execute.fleet import for_redis_cli
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import Directive, parse_options, quoted
 from ctl.execute.sentinel.local import SentinelSpec, create_watched
-from ctl.render.progress import noting
+from ctl.render.formatting import plural
+from ctl.render.progress import progress_with_notes
 from ctl.render.sentinel import show_created
-from ctl.render.words import plural
 
 
 @click.command("create", cls=CreateVerb, example="ctl sentinel create --replicas 2 --sentinels 3")
@@ -99,11 +99,11 @@ def command(
 
     With --password, servers and sentinels require it.
     """
-    _refuse_nonsense(name, sentinels, quorum, user)
+    _check_options(name, sentinels, quorum, user)
     directives: list[Directive] = parse_options(node_option, ctx.meta.get(DIRECTIVES, []))
     if password and "requirepass" not in dict(directives):
         directives.append(("requirepass", quoted(password)))
-    refuse_host(host, directives)
+    check_host(host, directives)
     if durable:
         directives = with_durable(directives, replicas, server)
     spec = SentinelSpec(
@@ -121,7 +121,7 @@ def command(
         directives=tuple(directives),
         credentials=credentials(None, password),
     )
-    with noting(quiet=as_json) as (on_event, notes):
+    with progress_with_notes(quiet=as_json) as (on_event, notes):
         cluster, snapshot = run(lambda: create_watched(spec, on_event, timeout_s=timeout))
     show_created(
         snapshot,
@@ -134,7 +134,7 @@ def command(
     )
 
 
-def _refuse_nonsense(name: str, sentinels: int, quorum: int | None, user: str | None) -> None:
+def _check_options(name: str, sentinels: int, quorum: int | None, user: str | None) -> None:
     """Raises UsageError."""
     if not name or any(char in ", " or not char.isprintable() for char in name):
         raise UsageError(

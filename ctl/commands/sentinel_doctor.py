@@ -6,23 +6,23 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, json_option, places_argument, run
+from ctl.commands.common import Verb, addresses_argument, json_option, run
 from ctl.commands.doctor import sample_option
-from ctl.commands.findings import fail_on_option, tell
+from ctl.commands.findings import fail_on_option, report_findings
 from ctl.commands.sentinels import sentinel_target, watch_options
 from ctl.execute.doctor import examination_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.sentinel.gather import Watch
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.sentinel.check import diagnose
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from ctl.sentinels import SentinelSnapshot
 
 
 @click.command("doctor", cls=Verb, example="ctl sentinel doctor --fail-on error")
 @fail_on_option
 @sample_option
-@places_argument
+@addresses_argument
 @watch_options
 @json_option
 def command(fail_on: str, sample: int, as_json: bool, **options: Any) -> None:
@@ -35,14 +35,14 @@ def command(fail_on: str, sample: int, as_json: bool, **options: Any) -> None:
     where = sentinel_target(options)
     snapshot, examination = run(lambda: _examine(where.watch, sample))
     found = examination.sampled_key_count
-    tell(
+    report_findings(
         snapshot,
         diagnose(snapshot, examination),
         fail_on=fail_on,
         as_json=as_json,
         facts={"sampled_keys": found},
         advice=True,
-        told_too=f"{plural(found, 'key')} sampled",
+        footer=f"{plural(found, 'key')} sampled",
     )
 
 

@@ -14,8 +14,8 @@ from ctl.execute.sentinel.gather import Watch
 from ctl.plan.steps import OnEvent
 from ctl.render import machine
 from ctl.render.console import say
+from ctl.render.formatting import duration
 from ctl.render.progress import progress
-from ctl.render.words import duration
 from ctl.sentinels import SentinelSnapshot
 
 

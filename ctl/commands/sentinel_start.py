@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb, json_option, refuse_unfinished, run
+from ctl.commands.common import Verb, json_option, require_created, run
 from ctl.commands.sentinels import directory_option, local_sentinels
 from ctl.execute.sentinel.local import start_watched
 from ctl.render.progress import progress
@@ -28,7 +28,7 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
     on the primary and the replicas are synchronised.
     """
     cluster = local_sentinels(directory)
-    refuse_unfinished(cluster)
+    require_created(cluster)
     wanted = [node for node in cluster.select(nodes) if not node.running]
     with progress(quiet=as_json) as on_event:
         _, snapshot = run(lambda: start_watched(cluster, wanted, on_event, timeout_s=timeout))

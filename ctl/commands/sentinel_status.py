@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, json_option, places_argument, run
+from ctl.commands.common import Verb, addresses_argument, json_option, run
 from ctl.commands.sentinels import sentinel_target, watch_options
-from ctl.commands.unfinished import tell_unfinished
+from ctl.commands.unfinished import unfinished_findings
 from ctl.execute.sentinel.gather import Watch
 from ctl.render import machine
 from ctl.render.cluster import print_findings
@@ -18,7 +18,7 @@ from ctl.sentinels import SentinelSnapshot, WatchedSnapshot
 
 
 @click.command("status", cls=Verb, example="ctl sentinel status 10.0.0.1:26379")
-@places_argument
+@addresses_argument
 @watch_options
 @json_option
 def command(as_json: bool, **options: Any) -> None:
@@ -28,7 +28,7 @@ def command(as_json: bool, **options: Any) -> None:
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
-    begun = tell_unfinished(where.local, WatchedSnapshot.of(snapshot))
+    begun = unfinished_findings(where.local, WatchedSnapshot.of(snapshot))
     show(snapshot, as_json=as_json, unfinished=[machine.finding(each) for each in begun])
     if not as_json:
         print_findings(stdout(), begun)

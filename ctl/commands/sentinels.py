@@ -17,11 +17,11 @@ from ctl.commands.common import (
     credentials_options,
     directory_of,
     is_typed,
-    refuse_unfinished,
+    require_created,
     seeds_of,
 )
 from ctl.errors import UsageError
-from ctl.execute.local.cluster import LocalCluster, load, refuse_copy
+from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.sentinel.local import watch_of
 
@@ -72,7 +72,7 @@ def own_options(function: Decorated) -> Decorated:
     return name(password(function))
 
 
-def refuse_own_options(options: dict[str, Any]) -> None:
+def reject_sentinel_options(options: dict[str, Any]) -> None:
     """Raises UsageError for --name when a verb that also supports sentinels is run on a cluster."""
     if options.get("name") is not None:
         raise UsageError("--name is for a primary that sentinels watch", "Add --sentinel.")
@@ -85,11 +85,11 @@ def as_sentinel_options(options: dict[str, Any]) -> dict[str, Any]:
 
     addr = options["addr"] if is_typed("addr") else addresses(os.environ.get(ADDRESS_VARIABLE, ""))
     directory = os.environ.get(DIRECTORY_VARIABLE) or DEFAULT_DIRECTORY
-    place = options["directory"] if is_typed("directory") else Path(directory)
+    path = options["directory"] if is_typed("directory") else Path(directory)
     return {
         **options,
         "addr": None if is_typed("directory") and not is_typed("addr") else addr,
-        "directory": place,
+        "directory": path,
     }
 
 
@@ -113,7 +113,7 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
     if seeds:
         return SentinelTarget(Watch(seeds, options["name"], given, own), None)
     cluster = local_sentinels(options["directory"])
-    refuse_unfinished(cluster)
+    require_created(cluster)
     if options["name"] not in (None, cluster.watched):
         raise UsageError(f"the sentinels in {cluster.directory} watch only {cluster.watched}")
     watch = watch_of(cluster)
@@ -139,5 +139,5 @@ def local_sentinels(directory: Path, *, or_copy: bool = False) -> LocalCluster:
             f"Its commands start with `{cluster.program}`.",
         )
     if not or_copy:
-        refuse_copy(cluster)
+        require_original(cluster)
     return cluster

@@ -14,16 +14,16 @@ from ctl.execute.settings import current_settings
 from ctl.plan.change import Change
 from ctl.plan.set_config import pairs_of, plan_set_config, risks_of, with_masterauth
 from ctl.plan.wording import shown_value
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("set-config", cls=PassingVerb, example="ctl cluster set-config maxmemory 2gb")
-@click.argument("words", nargs=-1, required=True, metavar="NAME VALUE...", type=click.UNPROCESSED)
+@click.argument("args", nargs=-1, required=True, metavar="NAME VALUE...", type=click.UNPROCESSED)
 @click.option("--stdin", "reads", is_flag=True, help="Read the last value from standard input.")
 @click.option("--no-rewrite", is_flag=True, help="Do not change the nodes' configuration files.")
 @change_options
-def command(words: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any) -> None:
+def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any) -> None:
     """Set directives on all nodes, or on none.
 
     Every node has to accept every value. If one refuses, the others get their old values back. The nodes save
@@ -33,7 +33,7 @@ def command(words: tuple[str, ...], reads: bool, no_rewrite: bool, **options: An
     Other users can see a command's arguments, so give a first password by --stdin. requirepass also sets
     masterauth, with which replicas log in, unless they have a masteruser of their own.
     """
-    given = pairs_of((*words, _typed(words[-1])) if reads else words)
+    given = pairs_of((*args, _typed(args[-1])) if reads else args)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         users = await current_settings(fleet, snapshot, ["masteruser"]) if "requirepass" in given else {}

@@ -12,7 +12,7 @@ from ctl.execute.local.start import start_nodes
 from ctl.render import machine
 from ctl.render.cluster import print_status
 from ctl.render.console import say, stdout
-from ctl.render.progress import noting
+from ctl.render.progress import progress_with_notes
 
 
 @click.command("start", cls=Verb, example="ctl cluster start 7001")
@@ -30,7 +30,7 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
     """
     cluster = finished_cluster(directory)
     wanted = [node for node in cluster.select(nodes) if not node.running]
-    with noting(quiet=as_json) as (on_event, notes):
+    with progress_with_notes(quiet=as_json) as (on_event, notes):
         snapshot = run(lambda: start_nodes(cluster, wanted, on_event, timeout_s=timeout))
     if as_json:
         started = [str(cluster.address(node)) for node in wanted]

@@ -10,14 +10,14 @@ from ctl.commands.common import (
     GLANCE_S,
     Addresses,
     Verb,
+    addresses_argument,
     json_option,
     look,
-    places_argument,
     run,
     target,
     target_options,
 )
-from ctl.commands.unfinished import tell_unfinished
+from ctl.commands.unfinished import unfinished_findings
 from ctl.inspection import Inspection
 from ctl.plan.check import condition
 from ctl.plan.findings.copies import copies, refused_copies
@@ -27,7 +27,7 @@ from ctl.render.console import say, stdout
 
 
 @click.command("status", cls=Verb, example="ctl cluster status 10.0.0.1:6379")
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(
@@ -37,7 +37,7 @@ def command(
     where = target(addr, directory, user, password)
     snapshot = run(lambda: look(where, patience_s=GLANCE_S))
     found = [*copies(Inspection(snapshot)), *refused_copies(Inspection(snapshot))]
-    begun = tell_unfinished(where.local, snapshot)
+    begun = unfinished_findings(where.local, snapshot)
     if as_json:
         say(
             machine.text(

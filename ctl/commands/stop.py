@@ -15,7 +15,7 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.keep import keep
 from ctl.render import machine
 from ctl.render.console import say
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 
 ANSWER_TIMEOUT_S = 2.0
 

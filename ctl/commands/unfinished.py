@@ -21,16 +21,18 @@ def find_unfinished(terms: Terms) -> Unfinished | None:
     """Finds the change in the journals, or else from open slots; None if there is none. Raises CtlError."""
     from ctl.execute.change import leftover  # as above
 
-    snapshot = run(terms.place.look)
-    found = sorted(unfinished(terms.place.journals, snapshot), key=lambda each: each.rests)
+    snapshot = run(terms.location.look)
+    found = sorted(unfinished(terms.location.journals, snapshot), key=lambda each: each.rests)
     return found[0] if found else leftover(snapshot)
 
 
-def tell_unfinished(local: LocalCluster | None, snapshot: ClusterSnapshot) -> list[Finding]:
+def unfinished_findings(local: LocalCluster | None, snapshot: ClusterSnapshot) -> list[Finding]:
     """Findings for changes with a journal on this machine, or for open slots if there is no journal."""
     found = unfinished(journals_of(local), snapshot)
-    told = [begun(each.change, snapshot.program, under_way=at_work(each), rests=each.rests) for each in found]
-    return told or left_open(snapshot)
+    findings = [
+        begun(each.change, snapshot.program, under_way=at_work(each), rests=each.rests) for each in found
+    ]
+    return findings or left_open(snapshot)
 
 
 def nothing_unfinished(terms: Terms) -> None:

@@ -15,8 +15,8 @@ from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
 from ctl.plan.change import Change
-from ctl.plan.rolling import Program, already_running, plan_upgrade, refuse_mix, upgrade_steps
-from ctl.render.words import plural
+from ctl.plan.rolling import Program, already_running, check_mixed_versions, plan_upgrade, upgrade_steps
+from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
 FORGOTTEN = (
@@ -60,7 +60,7 @@ def command(
         program = await _program(terms.where, chosen, restart_command)
         settings = await current_settings(fleet, snapshot, ("save", "appendonly"))
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
-        refuse_mix(snapshot, program)
+        check_mixed_versions(snapshot, program)
         to = program.name or " ".join(program.server) or "the version installed there"
         count = len(upgrade.members)
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")

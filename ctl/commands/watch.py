@@ -17,13 +17,13 @@ from ctl.commands.common import (
     Addresses,
     Target,
     Verb,
+    addresses_argument,
     json_option,
-    places_argument,
     run,
     target,
     target_options,
 )
-from ctl.commands.unfinished import tell_unfinished
+from ctl.commands.unfinished import unfinished_findings
 from ctl.errors import CtlError
 from ctl.execute.watch import Sampler, every
 from ctl.plan.findings.finding import Finding
@@ -41,7 +41,7 @@ Show: TypeAlias = Callable[[Sample | None, Sample, Sequence[Happening]], None]
     "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
 )
 @click.option("--count", type=click.IntRange(1), help="Stop after this many updates.")
-@places_argument
+@addresses_argument
 @target_options
 @json_option
 def command(
@@ -108,7 +108,7 @@ def _follow(where: Target, show: Show, interval_s: float, count: int | None) -> 
 def _begun(where: Target, now: Sample) -> tuple[Finding, ...]:
     """Findings for unfinished changes. Unreadable journals are ignored here; `status` reports them."""
     try:
-        return tuple(tell_unfinished(where.local, now.snapshot))
+        return tuple(unfinished_findings(where.local, now.snapshot))
     except CtlError:
         return ()
 

@@ -24,14 +24,14 @@ class Answer:
 
 
 async def call_each(
-    fleet: Fleet, nodes: Sequence[Address], words: Sequence[str | bytes | int]
+    fleet: Fleet, nodes: Sequence[Address], argv: Sequence[str | bytes | int]
 ) -> list[Answer]:
     """Asks all `nodes` concurrently and returns the answers in their order."""
     replies: dict[Address, Reply] = {}
 
     async def one(node: Address) -> None:
         try:
-            replies[node] = await fleet.call(node, *words)
+            replies[node] = await fleet.call(node, *argv)
         except ReplyError as error:
             replies[node] = error
         except LinkError as error:

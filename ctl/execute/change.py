@@ -1,6 +1,6 @@
 """Runs a whole change, forward or back: lock, journal, steps, and a final check of the slot map.
 
-    lock → check that the plan is current → journal → check for room → steps in order
+    lock → check that the plan is current → journal → check capacity → steps in order
     → verify the map → remove the journal
 
 Consecutive moves run together. If an error, Ctrl-C or a kill stops the run, the journal stays and records
@@ -30,15 +30,15 @@ from ctl.execute.lock import locked
 from ctl.execute.sentinel.deployment import WatchedDeployment
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.site import Site, addresses
+from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import Meter, Movers, Numbered
-from ctl.execute.slots.room import find_shortages
 from ctl.execute.slots.slot_move import agreed
 from ctl.execute.upgrade import revive
+from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import Attach, Change, Move, Pause, Restart, Step, check_current, is_lasting, undo_of
 from ctl.plan.findings.finding import a
 from ctl.plan.leftover import plan_leftover
 from ctl.plan.progress import OnChangeEvent
-from ctl.plan.room import refuse_shortages
 from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
 from ctl.plan.wording import step_title
 from ctl.snapshot import Address, ClusterSnapshot
@@ -54,7 +54,7 @@ class Where:
     """The cluster that a change applies to. Without `atomic`, keys move by MIGRATE even if the nodes support
     atomic migration. `secrets` are passwords that a change may need; plans never contain them. With `watch`,
     the target is not a cluster but a primary monitored by sentinels. With `ignore_maxmemory`, nodes are given
-    data even if they have no room for it.
+    data even if they have no capacity for it.
     """
 
     seeds: tuple[Address, ...]
@@ -121,7 +121,7 @@ async def run_change(where: Where, change: Change, on_event: OnChangeEvent) -> R
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
         journal = Journal.create(where.journals[0], change)
         run = Run(site, journal, change, on_event)
-        return await run.guarded(run.forward)
+        return await run.execute(run.forward)
 
 
 async def resume(where: Where, found: Unfinished, on_event: OnChangeEvent) -> Result:
@@ -155,7 +155,7 @@ async def _go_on(where: Where, found: Unfinished, on_event: OnChangeEvent, direc
         async with _site(where, found.change, on_event) as site:
             run = Run(site, journal, found.change, on_event, found)
             journal.direction(direction)
-            return await run.guarded(run.forward if direction == "resume" else run.backward)
+            return await run.execute(run.forward if direction == "resume" else run.backward)
     finally:
         journal.close()
 
@@ -185,7 +185,7 @@ async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncI
                 where.atomic,
                 note,
                 lock.regain,
-                tell=on_event,
+                report=on_event,
                 lock=lock,
                 secrets=where.secrets,
                 ignore_maxmemory=where.ignore_maxmemory,
@@ -216,7 +216,7 @@ class Run:
         self._started = trio.current_time()
         self._hint = _go_on_hint(site.deployment.program)
 
-    async def guarded(self, direction: Callable[[], Awaitable[None]]) -> Result:
+    async def execute(self, direction: Callable[[], Awaitable[None]]) -> Result:
         """Runs `direction` and returns the result. If it stops, raises a CtlError that says what to do."""
         try:
             await direction()
@@ -254,28 +254,28 @@ class Run:
 
     async def forward(self) -> None:
         left = [(number, step) for number, step in enumerate(self._change.steps) if number not in self._done]
-        await self._check_room([step for _, step in left], backward=False)
+        await self._check_capacity([step for _, step in left], backward=False)
         await self._expect(left, backward=False)
-        for together in _stages(left):
-            await self._stage(together, backward=False)
+        for group in _stages(left):
+            await self._stage(group, backward=False)
 
     async def backward(self) -> None:
         steps = self._change.steps
         begun = [(number, steps[number]) for number in sorted(self._begun, reverse=True)]
         begun = [(number, step) for number, step in begun if undo_of(step) is not None]
-        await self._check_room([step for _, step in begun if isinstance(step, Move)], backward=True)
+        await self._check_capacity([step for _, step in begun if isinstance(step, Move)], backward=True)
         await self._expect(begun, backward=True)
-        for together in _stages(begun):
-            await self._stage(together, backward=True)
+        for group in _stages(begun):
+            await self._stage(group, backward=True)
 
-    async def _check_room(self, left: Sequence[Step], *, backward: bool) -> None:
-        """Raises PlanError if a node has no room now for what these steps would still give it."""
+    async def _check_capacity(self, left: Sequence[Step], *, backward: bool) -> None:
+        """Raises PlanError if a node has no capacity now for what these steps would still give it."""
         if self._site.ignore_maxmemory or not any(isinstance(step, Move | Attach) for step in left):
             return
         snapshot = await self._site.look()
         moves = self._movers(backward=backward).remaining(snapshot, [s for s in left if isinstance(s, Move)])
         others = [step for step in left if not isinstance(step, Move)]
-        refuse_shortages(await find_shortages(self._site.fleet, snapshot, [*moves, *others]))
+        require_no_shortages(await find_shortages(self._site.fleet, snapshot, [*moves, *others]))
 
     async def _expect(self, left: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Sets the number of slots that a resumed run still has to move; some are already in place."""
@@ -286,13 +286,13 @@ class Run:
     def _movers(self, *, backward: bool) -> Movers:
         return Movers(self._site, self._meter, resumed=self._resumed, backward=backward)
 
-    async def _stage(self, together: Sequence[tuple[int, Step]], *, backward: bool) -> None:
+    async def _stage(self, group: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Runs a group of moves, or one other step."""
-        moves = [Numbered(number, step) for number, step in together if isinstance(step, Move)]
+        moves = [Numbered(number, step) for number, step in group if isinstance(step, Move)]
         if moves:
             await self._moves(moves, backward=backward)
             return
-        [(number, step)] = together
+        [(number, step)] = group
         title = ("undo: " if backward else "") + step_title(step, self._change.roster)
         if isinstance(step, Pause) and number in self._begun:  # it was resumed
             self._journal.done(number)

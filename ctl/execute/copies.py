@@ -101,8 +101,8 @@ async def _digest(fleet: Fleet, address: Address, key: bytes, kind: bytes, dump:
 def _members(kind: bytes, reply: Reply) -> list[bytes]:
     """The members or pairs, length-prefixed and sorted."""
     assert isinstance(reply, list), reply
-    words = [word for word in reply if isinstance(word, bytes)]
-    framed = [b"%d:%b" % (len(word), word) for word in words]
+    items = [item for item in reply if isinstance(item, bytes)]
+    framed = [b"%d:%b" % (len(item), item) for item in items]
     if kind == b"set":
         return sorted(framed)
     return sorted(a + b for a, b in zip(framed[::2], framed[1::2], strict=True))

@@ -20,8 +20,8 @@ from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_conf import Directive
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
-from ctl.plan.create import in_cluster, plan_create, plan_layout, primary_count, refuse_unless_empty
-from ctl.plan.settle import plan_settle
+from ctl.plan.convergence import plan_convergence
+from ctl.plan.create import in_cluster, plan_create, plan_layout, primary_count, require_empty
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
@@ -56,7 +56,7 @@ async def create_local(
     """
     spec = replace(spec, host=await ip_of(spec.host))
     primary_count(spec.node_count, spec.replicas)
-    refuse_existing(spec.directory)
+    require_unused_directory(spec.directory)
     chosen = choose_ports(spec.host, spec.base_port, spec.node_count, ports.CLUSTER, on_event)
     credentials = credentials_of(spec.credentials, spec.directives)
     cluster = local.prepare(spec.directory, spec.host, chosen, spec.server, spec.directives, credentials)
@@ -100,7 +100,7 @@ async def ip_of(host: str) -> str:
         raise UsageError(f"no such host: {host}", "--host takes an address of this machine.") from None
 
 
-def refuse_existing(directory: Path) -> None:
+def require_unused_directory(directory: Path) -> None:
     """Refuses a directory that is in use. A failed creation leaves only logs, and is removed for a retry.
 
     Raises CtlError.
@@ -197,7 +197,7 @@ async def find_existing(
     found = await gather_only(fleet, addresses)
     if not any(map(in_cluster, found.views)):
         return None
-    await run(plan_settle(addresses), fleet, on_event, timeout_s=timeout_s)
+    await run(plan_convergence(addresses), fleet, on_event, timeout_s=timeout_s)
     on_event(Note(EXISTS))
     return await gather_only(fleet, addresses)
 
@@ -228,5 +228,5 @@ async def ask_empty(fleet: Fleet, addresses: Sequence[Address]) -> list[NodeView
     snapshot = await gather_only(fleet, addresses)
     if snapshot.unreachable:
         raise some_are_silent(snapshot.unreachable)
-    refuse_unless_empty(snapshot.views)
+    require_empty(snapshot.views)
     return sorted(snapshot.views, key=lambda view: addresses.index(view.address))

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.fleet import Fleet, telling
+from ctl.execute.fleet import Fleet, primary_exception
 from ctl.execute.gather import gather_only, refused
 from ctl.execute.settings import node_timeout
 from ctl.plan.failover import (
@@ -23,7 +23,7 @@ from ctl.plan.failover import (
     undone,
     uninformed,
     unlinked,
-    unsettled,
+    unmet_condition,
     votes_kept_ms,
 )
 from ctl.snapshot import Address, Member
@@ -63,7 +63,7 @@ class Probe:
         slots = members[0].line.slots
         self._fleet = fleet
         self._key = probe_key(slots, f"shoal-probe-{secrets.token_hex(6)}") if slots else None
-        self._places = [member.address for member in members if member.address]
+        self._addresses = [member.address for member in members if member.address]
         self._client: Client | None = None
         self.since = trio.current_time()
         self.successes = 0
@@ -100,19 +100,19 @@ class Probe:
     async def _write(self, key: bytes) -> bool:
         try:
             if self._client is None:
-                self._client = await self._fleet.connect(self._places[0])
+                self._client = await self._fleet.connect(self._addresses[0])
             await self._client.call("SET", key, self.successes, "EX", PROBE_TTL_S, timeout_s=1.0)
             return True
         except ReplyError as error:
             await self._leave()
             if error.code == "MOVED":
-                moved_to = self._places[0].redirected(error.text)
-                self._places = [moved_to, *(place for place in self._places if place != moved_to)]
+                moved_to = self._addresses[0].redirected(error.text)
+                self._addresses = [moved_to, *(address for address in self._addresses if address != moved_to)]
             elif error.code == "READONLY":  # from a replica outside cluster mode
-                self._places = [*self._places[1:], self._places[0]]
+                self._addresses = [*self._addresses[1:], self._addresses[0]]
         except LinkError:
             await self._leave()
-            self._places = [*self._places[1:], self._places[0]]
+            self._addresses = [*self._addresses[1:], self._addresses[0]]
         return False
 
     async def _leave(self) -> None:
@@ -122,7 +122,7 @@ class Probe:
 
     async def _clean_up(self, key: bytes) -> None:
         try:
-            client = await self._fleet.connect(self._places[0])
+            client = await self._fleet.connect(self._addresses[0])
             await client.call("DEL", key)
             await client.aclose()
         except (LinkError, ReplyError):
@@ -164,7 +164,7 @@ async def run_failover(
             "The replica's log may say more: `ctl cluster logs`.",
         ) from None
     except BaseExceptionGroup as group:
-        raise telling(group) from None
+        raise primary_exception(group) from None
     return report
 
 
@@ -193,13 +193,13 @@ async def _promote(
         progress(f"{UNDONE} {replica}" + (f": {WHY_UNDONE}, retrying in {kept_s:g} s" if kept_s else ""))
         limit.deadline += kept_s
         await trio.sleep(max(kept_s, LOOK_EVERY_S))
-    settled = trio.current_time()
+    converged_at = trio.current_time()
     if has_slots:
         progress("no write has gone through yet")
         await probe.wrote_since(promoted)
     return FailoverReport(
         promoted_ms=round((promoted - started) * 1000),
-        settled_ms=round((settled - started) * 1000),
+        settled_ms=round((converged_at - started) * 1000),
         writes_refused_ms=round(probe.longest_gap_s * 1000) if has_slots else None,
     )
 
@@ -220,7 +220,7 @@ async def _take_over(
                 return None
             break
     promoted = trio.current_time()
-    while unmet := unsettled(failover, snapshot := await gather_only(fleet, observers, "replication")):
+    while unmet := unmet_condition(failover, snapshot := await gather_only(fleet, observers, "replication")):
         if undone(failover, snapshot):
             return None
         progress(unmet)
@@ -241,7 +241,7 @@ async def _introduce(
     its request, and the replica can only retry after twice the node time-out. A MEET updates them at once. A
     node that lags does not block the fail-over: a majority may be reached without it.
     """
-    told: set[Address] = set()
+    notified: set[Address] = set()
     with trio.move_on_after(INTRODUCE_S):
         while True:
             snapshot = await gather_only(fleet, observers, "replication")
@@ -254,8 +254,8 @@ async def _introduce(
             if missing is None:
                 return
             progress(missing)
-            for observer in set(behind) - told:
-                told.add(observer)
+            for observer in set(behind) - notified:
+                notified.add(observer)
                 await _send(fleet, replica, "CLUSTER", "MEET", observer.host, str(observer.port))
             await trio.sleep(LOOK_EVERY_S)
 
@@ -277,15 +277,15 @@ async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:
         await trio.sleep(LOOK_EVERY_S)
 
 
-async def _send(fleet: Fleet, node: Address, *words: str) -> None:
+async def _send(fleet: Fleet, node: Address, *args: str) -> None:
     """Sends a command, and retries while the node is loading."""
     while True:
         try:
-            await fleet.call(node, *words)
+            await fleet.call(node, *args)
             return
         except ReplyError as error:
             if error.code != "LOADING":
-                raise refused(node, " ".join(words), error) from error
+                raise refused(node, " ".join(args), error) from error
         except LinkError as error:
             raise UnreachableError(str(error)) from error
         await trio.sleep(LOOK_EVERY_S)

@@ -19,8 +19,8 @@ from ctl.execute.gather import gather
 from ctl.execute.inspection import inspect
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
+from ctl.execute.repairs import mend
 from ctl.execute.runner import run
-from ctl.execute.settle import mend
 from ctl.execute.site import Site
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Step
@@ -39,7 +39,7 @@ PASSING = ("map-disagreement", "epoch-collision", "stranger", "disputed-slots", 
 LOOK_EVERY_S = 0.2
 
 
-async def settled_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patience_s: float) -> Inspection:
+async def stable_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patience_s: float) -> Inspection:
     """Inspects the cluster, and repeats for up to `patience_s` while a finding may be transient."""
     with trio.move_on_after(patience_s) as patience:
         while True:
@@ -79,8 +79,8 @@ async def carry_out(
     def say(missing: str) -> None:
         on_event(Waiting(missing))
 
-    async with _lock_if_possible(fleet, credentials, seeds, on_event, say) as guard:
-        site = Site(Deployment(fleet), seeds, change.roster, None, timeout_s, guard, say)
+    async with _lock_if_possible(fleet, credentials, seeds, on_event, say) as check_lock:
+        site = Site(Deployment(fleet), seeds, change.roster, None, timeout_s, check_lock, say)
         for step in change.steps:
             await trio.lowlevel.checkpoint()
             title = step_title(step, change.roster)

@@ -144,10 +144,10 @@ async def concurrently(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
             for task in tasks:
                 nursery.start_soon(task)
     except BaseExceptionGroup as group:
-        raise telling(group) from None
+        raise primary_exception(group) from None
 
 
-def telling(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def primary_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Picks the exception to report from a group: a cancellation only if there is nothing else."""
     leaves = list(_leaves(group))
     return next((leaf for leaf in leaves if not isinstance(leaf, trio.Cancelled)), leaves[0])

@@ -163,9 +163,9 @@ class Journal:
     def done(self, step: int) -> None:
         self._write({"kind": "done", "step": step})
 
-    def direction(self, word: str) -> None:
+    def direction(self, direction: str) -> None:
         """`resume` or `rollback`."""
-        self._write({"kind": "direction", "word": word})
+        self._write({"kind": "direction", "word": direction})
 
     def finish(self) -> None:
         """Removes the journal once the change is complete or fully undone."""
@@ -226,8 +226,8 @@ def read(path: Path) -> Unfinished | None:
             raise CtlError(f"{path} has format {head['format']}, but this ctl reads format {FORMAT}")
         change = change_of(head["plan"])
         begun, done = _numbers(rest, "begin"), _numbers(rest, "done")
-        words = [r["word"] for r in rest if r["kind"] == "direction"]
-        return Unfinished(path, change, begun, done, bool(words) and words[-1] == "rollback")
+        directions = [r["word"] for r in rest if r["kind"] == "direction"]
+        return Unfinished(path, change, begun, done, bool(directions) and directions[-1] == "rollback")
     except FileNotFoundError:
         return None
     except OSError as error:

@@ -68,17 +68,17 @@ class Owner:
         return cls(who, verb, time.time(), secrets.token_hex(8))
 
     def value(self) -> bytes:
-        words = {"who": self.who, "verb": self.verb, "since": self.since_s, "token": self.token}
-        return json.dumps({"lock": MARK, **words}).encode()
+        fields = {"who": self.who, "verb": self.verb, "since": self.since_s, "token": self.token}
+        return json.dumps({"lock": MARK, **fields}).encode()
 
     @classmethod
     def parse(cls, value: bytes) -> Owner:
         """Raises CtlError for a value that ctl did not write."""
         try:
-            words = json.loads(value)
-            if words["lock"] != MARK:
-                raise ValueError(words["lock"])
-            return cls(str(words["who"]), str(words["verb"]), float(words["since"]), str(words["token"]))
+            fields = json.loads(value)
+            if fields["lock"] != MARK:
+                raise ValueError(fields["lock"])
+            return cls(str(fields["who"]), str(fields["verb"]), float(fields["since"]), str(fields["token"]))
         except (ValueError, KeyError, TypeError) as error:
             raise CtlError(
                 f"the key {KEY.decode()} is in use and is not ctl's lock",
@@ -96,8 +96,8 @@ def _user() -> str:
 class Lock:
     """A lock that this ctl holds. `check` raises LockLostError once it may have been lost."""
 
-    def __init__(self, place: KeyPlace, owner: Owner, lease_s: float) -> None:
-        self._place = place
+    def __init__(self, key: LockKey, owner: Owner, lease_s: float) -> None:
+        self._key = key
         self._owner = owner
         self._lease_s = lease_s
         self._sure_until = trio.current_time() + lease_s
@@ -146,17 +146,17 @@ class Lock:
     async def lend(self) -> None:
         """Releases the lock until `retake`, so that other changes can run."""
         await self.release()
-        await self._place.fleet.disconnect()
+        await self._key.fleet.disconnect()
         self._lost_to = "it was released"
 
     async def log_in(self, password: str, former: str | None) -> None:
         """As `Fleet.log_in`."""
-        await self._place.fleet.log_in(password, former)
+        await self._key.fleet.log_in(password, former)
 
     async def _take_again(self) -> bool:
         asked = trio.current_time()
         try:
-            ours = await self._place.call("SET", self._owner.value(), "NX", "PX", round(self._lease_s * 1000))
+            ours = await self._key.call("SET", self._owner.value(), "NX", "PX", round(self._lease_s * 1000))
         except (LinkError, ReplyError, CtlError):
             return False
         self._lost_to = ""
@@ -169,9 +169,9 @@ class Lock:
         """Renews the lease; returns whether the lock is still ours."""
         asked = trio.current_time()
         try:
-            found = await self._place.call("GET")
+            found = await self._key.call("GET")
             if found == self._owner.value():
-                found = await self._place.call("GETEX", "PX", round(self._lease_s * 1000))
+                found = await self._key.call("GETEX", "PX", round(self._lease_s * 1000))
             if found != self._owner.value():
                 self._lost_to = (
                     f"{Owner.parse(found).who} took it" if isinstance(found, bytes) else "it is gone"
@@ -186,13 +186,13 @@ class Lock:
         """Deletes the key if it is certainly ours; otherwise it expires within one lease."""
         with trio.move_on_after(self._lease_s / 3):
             if await self._prolong():
-                await self._place.call("DEL")
+                await self._key.call("DEL")
 
 
 _LOST_HINT = "Stopped before the next step. Wait until no other ctl is running."
 
 
-class KeyPlace:
+class LockKey:
     """The lock's key, wherever its slot is: calls follow MOVED and ASK. Outside cluster mode, the key is on
     the primary among `seeds`.
     """
@@ -203,14 +203,14 @@ class KeyPlace:
         self._at = seeds[0]
         self._timeout_s = lease_s / 3
 
-    async def call(self, name: str, *words: str | int | bytes) -> Reply:
-        """The reply of `name KEY words…`. Raises ReplyError, LinkError."""
+    async def call(self, name: str, *args: str | int | bytes) -> Reply:
+        """The reply of `name KEY args…`. Raises ReplyError, LinkError."""
         where, asking = self._at, False
         for _ in range(REDIRECTIONS_MAX):
             commands: list[tuple[str | int | bytes, ...]] = [("ASKING",)] if asking else []
             try:
                 replies = await self.fleet.pipeline(
-                    where, [*commands, (name, KEY, *words)], timeout_s=self._timeout_s
+                    where, [*commands, (name, KEY, *args)], timeout_s=self._timeout_s
                 )
             except LinkError:
                 self._at = self._next_seed()
@@ -254,7 +254,7 @@ async def locked(
     """
     lease_s = LEASE_S if lease_s is None else lease_s
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
-        lock = await _acquire(KeyPlace(fleet, seeds, lease_s), Owner.me(verb), on_wait, lease_s)
+        lock = await _acquire(LockKey(fleet, seeds, lease_s), Owner.me(verb), on_wait, lease_s)
         keeping = trio.CancelScope(shield=True)
 
         async def keep() -> None:
@@ -270,16 +270,16 @@ async def locked(
                 await lock.release()
 
 
-async def _acquire(place: KeyPlace, owner: Owner, on_wait: Callable[[str], None], lease_s: float) -> Lock:
+async def _acquire(key: LockKey, owner: Owner, on_wait: Callable[[str], None], lease_s: float) -> Lock:
     deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
     left_ms = -1
     while True:
-        lock = Lock(place, owner, lease_s)
+        lock = Lock(key, owner, lease_s)
         try:
-            holder, ms = await _try(place, owner, lease_s)
+            holder, ms = await _try(key, owner, lease_s)
         except ReplyError as error:
             if error.code not in PASSING_ERRORS or trio.current_time() > deadline:
-                raise refused(place.address, "to store ctl's lock", error) from error
+                raise refused(key.address, "to store ctl's lock", error) from error
             on_wait(f"the cluster refuses writes: {error.text}")
             await trio.sleep(LOOK_EVERY_S)
             continue
@@ -296,16 +296,16 @@ async def _acquire(place: KeyPlace, owner: Owner, on_wait: Callable[[str], None]
         await trio.sleep(LOOK_EVERY_S)
 
 
-async def _try(place: KeyPlace, owner: Owner, lease_s: float) -> tuple[Owner | None, int]:
+async def _try(key: LockKey, owner: Owner, lease_s: float) -> tuple[Owner | None, int]:
     """(None, 0) if `owner` now has the lock; otherwise the holder and the milliseconds left of its lease.
 
     Raises ReplyError when the cluster refuses.
     """
     try:
-        if await place.call("SET", owner.value(), "NX", "PX", round(lease_s * 1000)) is not None:
+        if await key.call("SET", owner.value(), "NX", "PX", round(lease_s * 1000)) is not None:
             return None, 0
-        found = await place.call("GET")
-        left_ms = await place.call("PTTL")
+        found = await key.call("GET")
+        left_ms = await key.call("PTTL")
     except ReplyError as error:
         if error.code == "WRONGTYPE":
             Owner.parse(b"")
@@ -313,7 +313,7 @@ async def _try(place: KeyPlace, owner: Owner, lease_s: float) -> tuple[Owner | N
     except LinkError as error:
         raise CtlError(f"ctl cannot take its lock: {error}") from error
     if not isinstance(found, bytes):
-        return await _try(place, owner, lease_s)  # the lock has just gone
+        return await _try(key, owner, lease_s)  # the lock has just gone
     holder = Owner.parse(found)
     if holder.token == owner.token:
         return None, 0

@@ -114,7 +114,7 @@ class Rotation:
         """Makes the reachable nodes accept the new password too."""
         await self._round(self._new)
 
-    async def settle(self) -> None:
+    async def await_logins(self) -> None:
         """Returns when all members have the new password, and nobody uses another one."""
         await self._until_unused(self._old, self._new)
 
@@ -188,16 +188,18 @@ class Rotation:
             self._note(f"{node} will lose its password changes when it restarts: {error.text}.")
 
     def _note(self, text: str) -> None:
-        if text not in self._site.noted:
-            self._site.noted.add(text)
+        if text not in self._site.shown_notes:
+            self._site.shown_notes.add(text)
             self._site.note(text)
 
     def _readable(self, wanted: Collection[str], found: Round) -> str | None:
         """The plain text for one of the `wanted` hashes, if ctl was given it or a node stores it."""
         logins = [fleet.credentials.password for fleet in self._site.deployment.fleets.values()]
         given = [*self._site.secrets, *logins, self._step.former]
-        kept = [word for _, holding in found.nodes for word in (holding.requirepass, holding.own)]
-        return next((word for word in (*given, *kept) if word and hash_of(word) in wanted), None)
+        kept = [password for _, holding in found.nodes for password in (holding.requirepass, holding.own)]
+        return next(
+            (password for password in (*given, *kept) if password and hash_of(password) in wanted), None
+        )
 
     def _needed(self, password: str | None) -> str:
         if password is None:
@@ -224,7 +226,7 @@ class Rotation:
         limit_s = self._step.wait_s
         if limit_s is not None and trio.current_time() - self._started >= limit_s:
             raise CtlError("; ".join(left), "The old and the new password both work.")
-        self._site.tell(Waiting("\n".join(left), may_last=True))
+        self._site.report(Waiting("\n".join(left), may_last=True))
         await trio.sleep(LOOK_EVERY_S)
 
     async def _users_of(self, found: Round, passwords: frozenset[str]) -> list[str]:
@@ -311,7 +313,7 @@ class Rotation:
         Refusals count from `started`, when the removal began. The quiet period starts only now that it is
         complete, and the last check comes after the period's end, however slow the nodes are.
         """
-        self._site.tell(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
+        self._site.report(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
         deadline = trio.current_time() + self._step.quiet_s
         while True:
             is_last = trio.current_time() >= deadline
@@ -337,8 +339,8 @@ class Rotation:
                 continue
             for_s = trio.current_time() - since  # after the reply: entries age while the request waits
             for entry in map(parse_map, reply if isinstance(reply, list) else ()):
-                words = {name: text_of(value) for name, value in entry.items()}
-                ours = words["reason"] == "auth" and words["username"] == self._step.user
-                if ours and float(words["age-seconds"]) <= for_s:
-                    refused_ones.add(Who.of(words["client-info"]))
+                fields = {name: text_of(value) for name, value in entry.items()}
+                ours = fields["reason"] == "auth" and fields["username"] == self._step.user
+                if ours and float(fields["age-seconds"]) <= for_s:
+                    refused_ones.add(Who.of(fields["client-info"]))
         return refused_ones

@@ -25,7 +25,7 @@ _UNREADABLE = ("DUMP payload version", "Bad data format")
 
 def is_unreadable(reply: Reply) -> bool:
     """Whether RESTORE was refused because the node cannot read the payload."""
-    return isinstance(reply, ReplyError) and any(words in reply.text for words in _UNREADABLE)
+    return isinstance(reply, ReplyError) and any(fragment in reply.text for fragment in _UNREADABLE)
 
 
 def rewritten(entry: Entry, way: FieldExpiry) -> Entry:

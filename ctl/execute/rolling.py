@@ -74,11 +74,11 @@ class Rolling:
             await self._start(self._down)
 
     async def _hand_over(self, member: Member) -> None:
-        def note(step: str) -> None:
+        def record(step: str) -> None:
             self._on_step(member.name, step)
 
         snapshot = await gather(self._fleet, self._everybody)
-        refused_ms = await hand_over(self._fleet, snapshot, member.node_id, note, STEP_TIMEOUT_S)
+        refused_ms = await hand_over(self._fleet, snapshot, member.node_id, record, STEP_TIMEOUT_S)
         self.refused_ms = max(self.refused_ms, refused_ms or 0)
 
     async def _restart(self, member: Member) -> None:

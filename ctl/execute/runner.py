@@ -38,7 +38,7 @@ async def run(plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float) 
     """
     missing = ""
 
-    def note(event: Waiting) -> None:
+    def record(event: Waiting) -> None:
         nonlocal missing
         missing = event.missing
         on_event(event)
@@ -51,7 +51,7 @@ async def run(plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float) 
         try:
             with trio.fail_at(deadline):
                 await concurrently(
-                    partial(_run_in_order, steps, fleet, note) for steps in _by_node(stage.steps)
+                    partial(_run_in_order, steps, fleet, record) for steps in _by_node(stage.steps)
                 )
         except trio.TooSlowError:
             text = f"timed out at: {stage.title}" + (f" ({missing})" if missing else "")

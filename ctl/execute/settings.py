@@ -32,7 +32,7 @@ async def settings_of(
             if isinstance(answer.reply, ReplyError):
                 raise refused(answer.node, f"{' '.join(command)} GET {name}", answer.reply)
             assert isinstance(answer.reply, list), answer.reply
-            texts = [word.decode(errors="replace") for word in answer.reply if isinstance(word, bytes)]
+            texts = [item.decode(errors="replace") for item in answer.reply if isinstance(item, bytes)]
             found = dict(zip(texts[::2], texts[1::2], strict=True))
             if name in found:
                 current[ids[answer.node]][name] = found[name]

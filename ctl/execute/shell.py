@@ -35,8 +35,8 @@ async def run_shell(
             deliver_cancel=None if asks else _end_session,
         )
         if done.returncode:
-            words = done.stdout.decode(errors="replace").strip().splitlines()
-            said = words[-1] if words else command
+            lines = done.stdout.decode(errors="replace").strip().splitlines()
+            said = lines[-1] if lines else command
             raise CtlError(f"{what} failed with status {done.returncode}: {said}")
         return
     raise CtlError(f"{what} did not finish within {timeout_s:g} s")

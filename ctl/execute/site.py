@@ -26,13 +26,13 @@ from ctl.snapshot import Address, ClusterSnapshot, Member
 
 @dataclass
 class Site:
-    """`guard` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting for,
-    `tell` does so for waits that may be long, and `note` shows text that stays on the screen; `noted` has the
-    notes already shown. `local` is updated as processes start and stop. `regain` takes the lock again after
-    the node that holds it was restarted. `refused_ms` is the longest time that a fail-over kept writes
-    waiting. `former` maps node ids to the server that they ran before their restart. `secrets` are passwords
-    that ctl was given. `marks` has a client id for each node, taken just after it got a new password.
-    With `ignore_maxmemory`, nodes are given data even if they have no room for it.
+    """`check_lock` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting
+    for, `report` does so for waits that may be long, and `note` shows text that stays on the screen;
+    `shown_notes` has the notes already shown. `local` is updated as processes start and stop. `regain` takes
+    the lock again after the node that holds it was restarted. `refused_ms` is the longest time that a
+    fail-over kept writes waiting. `former` maps node ids to the server that they ran before their restart.
+    `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
+    a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
     """
 
     deployment: Deployment
@@ -40,18 +40,18 @@ class Site:
     roster: Roster
     local: LocalCluster | None
     timeout_s: float
-    guard: Callable[[], None]
+    check_lock: Callable[[], None]
     say: Callable[[str], None]
     atomic: bool = True
     note: Callable[[str], None] = lambda _: None
     regain: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
     refused_ms: int | None = None
     former: dict[str, str] = field(default_factory=dict)
-    tell: Callable[[Waiting], None] = lambda _: None
+    report: Callable[[Waiting], None] = lambda _: None
     lock: Lock | None = None
     secrets: tuple[str, ...] = ()
     ignore_maxmemory: bool = False
-    noted: set[str] = field(default_factory=set)
+    shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 
     @property

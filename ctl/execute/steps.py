@@ -12,8 +12,8 @@ from ctl.execute.local.cluster import LocalCluster, wait_ready
 from ctl.execute.local.keep import keep
 from ctl.execute.local.trial import try_out
 from ctl.execute.passwords import Rotation
+from ctl.execute.repairs import mend
 from ctl.execute.runner import run
-from ctl.execute.settle import mend
 from ctl.execute.site import Site, addresses
 from ctl.execute.upgrade import restart
 from ctl.execute.users import give_users, save, shared_users, take_users
@@ -32,7 +32,7 @@ from ctl.plan.change import (
     Stop,
     Trial,
 )
-from ctl.plan.create import refuse_unless_empty
+from ctl.plan.create import require_empty
 from ctl.plan.grow import is_needed_there
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
@@ -47,7 +47,7 @@ async def do(site: Site, step: Step) -> None:
     """Raises CtlError."""
     if isinstance(step, Trial | Restart):
         await site.regain()
-    site.guard()
+    site.check_lock()
     match step:
         case Start():
             await _start(site, step)
@@ -72,7 +72,7 @@ async def do(site: Site, step: Step) -> None:
         case AddPassword():
             await Rotation(site, step).add()
         case AwaitLogins():
-            await Rotation(site, step).settle()
+            await Rotation(site, step).await_logins()
         case DropPasswords():
             await Rotation(site, step).drop()
         case Pause(reached, to_do):
@@ -154,7 +154,7 @@ async def _join(site: Site, step: Join) -> None:
     members = [view for view in snapshot.views if view.myself.node_id != newcomer.myself.node_id]
     ids = {view.myself.node_id for view in members}
     if not {line.node_id for line in newcomer.others} & ids:
-        refuse_unless_empty([newcomer])
+        require_empty([newcomer])
     await _run(site, plan_join(members, newcomer))
     await _copy_functions(site, members, newcomer)
 
@@ -173,7 +173,7 @@ async def restore_roles(site: Site, nodes: Iterable[str]) -> None:
             continue
         if member.view is None:
             raise UnreachableError(f"{member.name} does not answer: {member.reason}")
-        site.guard()
+        site.check_lock()
         await _call(site, member, "CLUSTER RESET", "CLUSTER", "RESET", "SOFT")
         await _call(site, member, "FLUSHALL", "FLUSHALL")
         await _join(site, Join(node, member.view.address))
@@ -186,13 +186,13 @@ async def _copy_functions(site: Site, members: list[NodeView], newcomer: NodeVie
     """Loads the function libraries that are identical on all other primaries into the new node, since clients
     will call them there once it has slots.
     """
-    told = []
+    phrases = []
     for view in members:
         [reply] = await site.fleet.pipeline(view.address, [("FUNCTION", "LIST", "WITHCODE")])
         if view.myself.is_primary and not isinstance(reply, ReplyError):
-            told.append(parse_library_codes(reply))
-    for name, code in told[0].items() if told else ():
-        if all(each.get(name) == code for each in told):
+            phrases.append(parse_library_codes(reply))
+    for name, code in phrases[0].items() if phrases else ():
+        if all(each.get(name) == code for each in phrases):
             try:
                 await site.fleet.call(newcomer.address, "FUNCTION", "LOAD", "REPLACE", code)
             except ReplyError as error:
@@ -266,9 +266,9 @@ async def _configure(site: Site, step: Configure, wanted: Mapping[str, Mapping[s
 
 
 async def _set(site: Site, member: Member, values: Mapping[str, str]) -> None:
-    words = [word for pair in values.items() for word in pair]
+    args = [arg for pair in values.items() for arg in pair]
     command = (*site.deployment.config_command(_address_of(member)), "SET")
-    await _call(site, member, " ".join((*command, *values)), *command, *words)
+    await _call(site, member, " ".join((*command, *values)), *command, *args)
 
 
 def _address_of(member: Member) -> Address:
@@ -276,11 +276,11 @@ def _address_of(member: Member) -> Address:
     return member.view.address
 
 
-async def _call(site: Site, member: Member, what: str, *words: str) -> None:
+async def _call(site: Site, member: Member, what: str, *args: str) -> None:
     address = _address_of(member)
-    site.guard()
+    site.check_lock()
     try:
-        await site.deployment.fleet_of(address).call(address, *words)
+        await site.deployment.fleet_of(address).call(address, *args)
     except ReplyError as error:
         raise refused(address, what, error) from error
     except LinkError as error:

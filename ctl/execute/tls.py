@@ -40,8 +40,8 @@ class TlsOptions:
             "--key": self.key,
             "--sni": self.name,
         }
-        words = [word for name, value in options.items() if value for word in (name, value)]
-        return shlex.join(["--tls", *words, *(["--insecure"] if self.insecure else [])])
+        args = [arg for name, value in options.items() if value for arg in (name, value)]
+        return shlex.join(["--tls", *args, *(["--insecure"] if self.insecure else [])])
 
 
 def tls_client(options: TlsOptions) -> TlsClient:
@@ -88,7 +88,7 @@ def tls_server(certificate: str, key: str) -> ssl.SSLContext:
     return context
 
 
-def refuse_unfit(certificate: str, key: str, authorities: str, host: str) -> None:
+def check_certificate(certificate: str, key: str, authorities: str, host: str) -> None:
     """Raises UsageError for a certificate that nodes would refuse from each other, or that is not for `host`.
 
     Both sides of a connection are tried, in memory.

@@ -187,7 +187,7 @@ class _Turn:
             await self._start(step.server, step.after, files)
             await self._until_believed(hearing)
             if found is None:  # --version was too slow, but the running node reports its version too
-                await self._refuse_other_version("after its restart")
+                await self._check_version("after its restart")
         except BystanderError:
             files.forget()
             raise
@@ -267,9 +267,9 @@ class _Turn:
         await restarter.stop(member)
         await restarter.start(member)
         await self._until_believed(Hearing(step.node))
-        await self._refuse_other_version("after the command")
+        await self._check_version("after the command")
 
-    async def _refuse_other_version(self, when: str) -> None:
+    async def _check_version(self, when: str) -> None:
         step = self._step
         now = (await self._site.look()).member(step.node)
         if step.after and now is not None and now.server != step.after:

@@ -26,8 +26,8 @@ async def users_of(fleet: Fleet, node: Address) -> dict[str, str] | None:
 
 async def shared_users(fleet: Fleet, nodes: Iterable[Address]) -> dict[str, str]:
     """The users that are identical on all nodes that report theirs. Raises UnreachableError."""
-    told = [users for node in nodes if (users := await users_of(fleet, node)) is not None]
-    return shared(told)[0]
+    reported = [users for node in nodes if (users := await users_of(fleet, node)) is not None]
+    return shared(reported)[0]
 
 
 async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) -> list[str]:
@@ -86,5 +86,5 @@ async def save(fleet: Fleet, node: Address) -> None:
 
 def _value(reply: Reply) -> str:
     """The value in a reply to CONFIG GET of one directive."""
-    words: Iterable[Reply] = reply if isinstance(reply, list) else ()
-    return next((word.decode(errors="replace") for word in list(words)[1:2] if isinstance(word, bytes)), "")
+    items: Iterable[Reply] = reply if isinstance(reply, list) else ()
+    return next((item.decode(errors="replace") for item in list(items)[1:2] if isinstance(item, bytes)), "")

@@ -65,5 +65,5 @@ def cost(primary_hosts: Sequence[str], replica_hosts: Sequence[str], assigned: S
 
 
 def _shard_cost(primary_host: str, hosts: Sequence[str]) -> int:
-    siblings_together = len(hosts) - len(set(hosts))
-    return SAME_HOST_AS_PRIMARY * hosts.count(primary_host) + SAME_HOST_AS_SIBLING * siblings_together
+    colocated_siblings = len(hosts) - len(set(hosts))
+    return SAME_HOST_AS_PRIMARY * hosts.count(primary_host) + SAME_HOST_AS_SIBLING * colocated_siblings

@@ -204,7 +204,7 @@ def cluster_of(snapshot: ClusterSnapshot) -> str:
 
 def slots_of(text: str) -> SlotSet:
     """Parses `0-5460,6000`. Raises ValueError."""
-    pairs = (word.partition("-") for word in text.split(",") if word)
+    pairs = (part.partition("-") for part in text.split(",") if part)
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
@@ -258,14 +258,14 @@ def from_json(text: str) -> Manifest:
     if document.get("checksum") != _checksum(document):
         raise BackupError(f"{MANIFEST} was changed: its checksum does not match", DAMAGED)
     names = Manifest.__dataclass_fields__
-    words = {name: value for name, value in document.items() if name in names}
+    known = {name: value for name, value in document.items() if name in names}
     try:
         shards = tuple(Shard(**shard) for shard in document["shards"])
         for shard in shards:
             if "/" in shard.file or shard.file in ("", ".", "..") or not shard.slot_set:
                 raise ValueError(f"shard {shard.file!r}")
         nodes, notes = tuple(document.get("nodes", ())), tuple(document["notes"])
-        return Manifest(**{**words, "shards": shards, "notes": notes, "nodes": nodes})
+        return Manifest(**{**known, "shards": shards, "notes": notes, "nodes": nodes})
     except (KeyError, TypeError, ValueError) as error:
         raise BackupError(f"{MANIFEST} has missing or invalid fields ({error})", DAMAGED) from error
 

@@ -41,7 +41,7 @@ def plan_certificates(
     """`pair` is a certificate and its key. `both` is a file with the old and the new authority. `program` is
     the command prefix for hints. Raises PlanError.
     """
-    _refuse_fixed(snapshot, current)
+    _require_reconfigurable(snapshot, current)
     if plain := [m.name for m in snapshot.members if not current.get(m.node_id, {}).get(PAIR[0], "?")]:
         first = "To turn TLS on, restart nodes with tls-port, tls-cert-file and tls-key-file."
         raise PlanError(f"{listed(plain, 'has')} no certificate", first)
@@ -73,7 +73,7 @@ def plan_certificates(
     )
 
 
-def _refuse_fixed(snapshot: ClusterSnapshot, current: Settings) -> None:
+def _require_reconfigurable(snapshot: ClusterSnapshot, current: Settings) -> None:
     """Rejects Redis and Valkey sentinels, which neither report their TLS directives nor accept new ones."""
     sentinels = [m for m in snapshot.members if m.reachable and is_among(m, (SENTINELS,))]
     if fixed := [member.name for member in sentinels if PAIR[0] not in current[member.node_id]]:

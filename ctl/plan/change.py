@@ -197,8 +197,8 @@ class Roster:
     @property
     def fingerprint(self) -> str:
         """A hash of the members' ids, roles and slots."""
-        words = [f"{seat.node} {seat.primary or '-'} {seat.slots}" for seat in self.seats]
-        return hashlib.sha256("\n".join(words).encode()).hexdigest()
+        lines = [f"{seat.node} {seat.primary or '-'} {seat.slots}" for seat in self.seats]
+        return hashlib.sha256("\n".join(lines).encode()).hexdigest()
 
     def name(self, node: str) -> str:
         """A node's address, for messages."""
@@ -235,8 +235,8 @@ class Roster:
                 return f"{seat.address} is a replica of {other.name(found.primary)} now"
             if found.slots != seat.slots:
                 gained, lost = found.slots - seat.slots, seat.slots - found.slots
-                words = [_slots(gained, "more")] * bool(gained) + [_slots(lost, "fewer")] * bool(lost)
-                return f"{seat.address} has {' and '.join(words)}"
+                phrases = [_slots(gained, "more")] * bool(gained) + [_slots(lost, "fewer")] * bool(lost)
+                return f"{seat.address} has {' and '.join(phrases)}"
         return f"{next(iter(now.values())).address} is a new member" if now else None
 
 

@@ -54,7 +54,7 @@ class Layout:
         return [shard.primary for shard in self.shards] + [r for shard in self.shards for r in shard.replicas]
 
 
-def refuse_unless_empty(nodes: Iterable[NodeView]) -> None:
+def require_empty(nodes: Iterable[NodeView]) -> None:
     """Raises a PlanError that names every node that holds keys, owns slots, or knows other nodes."""
     refused = [f"{node.address} {why}" for node in nodes if (why := _occupied(node))]
     if refused:

@@ -219,10 +219,10 @@ def output_limits(examination: Examination) -> Iterator[Finding]:
     """Normal clients are slowed down by their own unread replies, so they need no limit."""
     endless: dict[str, list[Member]] = {}
     for member in examination.answering():
-        words = (examination.directive(member, "client-output-buffer-limit") or "").split()
-        for start in range(0, len(words) - 3, 4):
-            if words[start] in LIMITED_CLASSES and words[start + 1 : start + 4] == UNLIMITED:
-                endless.setdefault(LIMITED_CLASSES[words[start]], []).append(member)
+        parts = (examination.directive(member, "client-output-buffer-limit") or "").split()
+        for start in range(0, len(parts) - 3, 4):
+            if parts[start] in LIMITED_CLASSES and parts[start + 1 : start + 4] == UNLIMITED:
+                endless.setdefault(LIMITED_CLASSES[parts[start]], []).append(member)
     for kind, members in endless.items():
         yield Finding(
             "warning",

@@ -116,7 +116,7 @@ def ids(members: list[Member]) -> tuple[str, ...]:
     return tuple(member.node_id for member in members)
 
 
-def told(values: Mapping[Member, str]) -> str:
+def per_node(values: Mapping[Member, str]) -> str:
     """`10.0.0.1:7000 (91 %), 10.0.0.2:7001 (85 %) and 2 more`."""
     return listed([f"{member.name} ({value})" for member, value in values.items()], limit=4)
 

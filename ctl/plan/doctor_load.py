@@ -10,7 +10,17 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Literal
 
-from ctl.plan.doctor_facts import MIB, Examination, SampledKey, everywhere, ids, info, number, size, told
+from ctl.plan.doctor_facts import (
+    MIB,
+    Examination,
+    SampledKey,
+    everywhere,
+    ids,
+    info,
+    number,
+    per_node,
+    size,
+)
 from ctl.plan.findings.finding import Finding, count
 from ctl.snapshot import Member
 
@@ -21,12 +31,12 @@ FRAGMENTATION_RATIO = 1.5
 SWAPPED_RATIO = 0.9
 FRAGMENTATION_FLOOR_BYTES = 100 * MIB
 FORK_US = 1_000_000
-FORK_NOTED_US = 100_000
+FORK_NOTABLE_US = 100_000
 BACKLOG_S = 60
 RECENT_S = 3600
 SLOW_US = 100_000
 BIG_KEY_BYTES = 10 * MIB
-BIG_KEY_NOTED_BYTES = MIB
+BIG_KEY_NOTABLE_BYTES = MIB
 HOT_FREQUENCY = 100
 LISTED_KEYS = 5
 SINCE = "since start-up or CONFIG RESETSTAT"
@@ -61,7 +71,7 @@ def memory_use(examination: Examination) -> Iterator[Finding]:
             _severity(severity),
             "memory-high",
             f"more than {MEMORY_SHARE:.0%} of maxmemory is used on "
-            + told({member: f"{share:.0%}" for member, share in members.items()}),
+            + per_node({member: f"{share:.0%}" for member, share in members.items()}),
             "It evicts keys to make room for new ones, as a cache does."
             if severity == "info"
             else "At maxmemory writes are refused if nothing can be evicted.",
@@ -71,8 +81,8 @@ def memory_use(examination: Examination) -> Iterator[Finding]:
         )
 
 
-def _severity(word: str) -> Literal["error", "warning", "info"]:
-    return "error" if word == "error" else "warning" if word == "warning" else "info"
+def _severity(name: str) -> Literal["error", "warning", "info"]:
+    return "error" if name == "error" else "warning" if name == "warning" else "info"
 
 
 def fragmentation(examination: Examination) -> Iterator[Finding]:
@@ -91,7 +101,7 @@ def fragmentation(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "fragmentation",
-            f"the process uses much more memory than its data on {told(wasted)}",
+            f"the process uses much more memory than its data on {per_node(wasted)}",
             "The kernel counts the whole process, so it may kill the node below maxmemory.",
             ids(list(wasted)),
             "ctl cluster call MEMORY PURGE; activedefrag yes if supported; else fail over and restart",
@@ -100,7 +110,7 @@ def fragmentation(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "swapped",
-            f"part of the data is swapped out on {told(swapped)}",
+            f"part of the data is swapped out on {per_node(swapped)}",
             "Commands that touch it wait for the disk.",
             ids(list(swapped)),
             "Give the machine more memory, or the node a smaller maxmemory.",
@@ -121,7 +131,7 @@ def evictions(examination: Examination) -> Iterator[Finding]:
             yield Finding(
                 "info" if cache else "warning",
                 "evictions",
-                f"keys were evicted ({SINCE}) on {told(evicting)}",
+                f"keys were evicted ({SINCE}) on {per_node(evicting)}",
                 "That is normal for a cache. Compare keyspace_misses to see whether it is too small."
                 if cache
                 else "Keys with a TTL are evicted early. When none are left, writes are refused.",
@@ -136,7 +146,7 @@ def connections(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "rejected-connections",
-            f"connections were rejected ({SINCE}) on {told(rejected)}",
+            f"connections were rejected ({SINCE}) on {per_node(rejected)}",
             "maxclients was reached. Clients that cannot connect often retry and make it worse.",
             ids(list(rejected)),
             "Limit the clients' connection pools, then: ctl cluster set-config maxclients NUMBER",
@@ -150,7 +160,7 @@ def connections(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "clients-near-limit",
-            f"the number of clients is close to maxclients on {told(near)}",
+            f"the number of clients is close to maxclients on {per_node(near)}",
             "At maxclients, new connections are rejected.",
             ids(list(near)),
             "Limit the clients' connection pools, then: ctl cluster set-config maxclients NUMBER",
@@ -164,7 +174,7 @@ def _counted(members: list[Member], field_name: str) -> dict[Member, str]:
 
 def forks(examination: Examination) -> Iterator[Finding]:
     took = {member: number(member, "latest_fork_usec") or 0 for member in examination.answering()}
-    for severity, least, limit in (("warning", FORK_US, None), ("info", FORK_NOTED_US, FORK_US)):
+    for severity, least, limit in (("warning", FORK_US, None), ("info", FORK_NOTABLE_US, FORK_US)):
         slow = {
             m: f"{us / 1000:.0f} ms" for m, us in took.items() if us >= least and (not limit or us < limit)
         }
@@ -172,7 +182,7 @@ def forks(examination: Examination) -> Iterator[Finding]:
             yield Finding(
                 _severity(severity),
                 "slow-fork",
-                f"the last fork was slow on {told(slow)}",
+                f"the last fork was slow on {per_node(slow)}",
                 "No command runs during a fork. Every snapshot, rewrite and full synchronisation needs one.",
                 ids(list(slow)),
                 "Turn off transparent huge pages, use more and smaller shards, save on replicas only.",
@@ -190,7 +200,7 @@ def backlog(examination: Examination) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "small-backlog",
-            f"at the current rate the backlog holds less than {BACKLOG_S} s of writes on {told(short)}",
+            f"at the current rate the backlog holds less than {BACKLOG_S} s of writes on {per_node(short)}",
             "A replica that loses its link for longer needs a full synchronisation, and its primary a fork.",
             ids(list(short)),
             "ctl cluster set-config repl-backlog-size SIZE",
@@ -240,7 +250,7 @@ def large_commands(examination: Examination) -> Iterator[Finding]:
 def big_keys(examination: Examination) -> Iterator[Finding]:
     for member in examination.answering():
         keys = examination.vitals_of(member).keys or ()
-        sized = [(each.size_bytes, each) for each in keys if (each.size_bytes or 0) >= BIG_KEY_NOTED_BYTES]
+        sized = [(each.size_bytes, each) for each in keys if (each.size_bytes or 0) >= BIG_KEY_NOTABLE_BYTES]
         if not sized:
             continue
         sized.sort(key=lambda pair: -(pair[0] or 0))

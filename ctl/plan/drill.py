@@ -170,17 +170,17 @@ def _fears(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> 
 
 def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) -> Drill:
     """A side is written `A,B`; `|` separates sides within one text. Unnamed nodes form one more side."""
-    words = [part for text in texts for part in text.split("|")]
-    sides = [_side(snapshot, word) for word in words]
+    specs = [part for text in texts for part in text.split("|")]
+    sides = [_side(snapshot, spec) for spec in specs]
     if not sides:
         sides = [(_one_primary(snapshot, []),)]
-    placed: Mapping[str, int] = {}
+    side_by_node: Mapping[str, int] = {}
     for side in sides:
         for member in side:
-            if member.node_id in placed:
+            if member.node_id in side_by_node:
                 raise UsageError(f"{member.name} is named twice in --side")
-            placed = {**placed, member.node_id: 1}
-    rest = tuple(member for member in snapshot.members if member.node_id not in placed)
+            side_by_node = {**side_by_node, member.node_id: 1}
+    rest = tuple(member for member in snapshot.members if member.node_id not in side_by_node)
     if rest:
         sides.append(rest)
     if len(sides) < 2:

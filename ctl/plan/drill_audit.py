@@ -32,7 +32,7 @@ def audit(records: Records, limits: Limits) -> Report:
     else:
         end_ms = max(0.0, *(write.done_ms for write in writes))
     findings = check(
-        History(tuple(writes), tuple(reads if complete else _settled(reads, writes)), records.final)
+        History(tuple(writes), tuple(reads if complete else _without_pending(reads, writes)), records.final)
     )
     outages = tuple(
         outage(w.shard, w.clients, by_writer[w.clients, w.shard], 0.0, end_ms, expected=w.expected)
@@ -76,7 +76,7 @@ def _writes_by_writer(records: Records, zero_ms: float) -> dict[tuple[str, str],
     return found
 
 
-def _settled(reads: Sequence[Read], writes: Sequence[Write]) -> list[Read]:
+def _without_pending(reads: Sequence[Read], writes: Sequence[Write]) -> list[Read]:
     """Leaves out reads of values newer than the key's last acknowledged write. That write was still under way
     when the records ended, or nothing shows whether it was kept.
     """

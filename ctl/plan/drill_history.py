@@ -174,8 +174,8 @@ class _Key:
                 self._judge_value(at, write.done_ms, None, write.node)
             else:
                 self._findings.undecided += 1
-                place = bisect_left(self._acked, at)
-                at = self._acked[place - 1] if place else None
+                index = bisect_left(self._acked, at)
+                at = self._acked[index - 1] if index else None
         return chain
 
     def _check_reads(self, reads: Iterable[Read], chain: set[int]) -> None:
@@ -183,8 +183,8 @@ class _Key:
         acked = [write for write in kept if write.outcome is Outcome.OK]
         done = [write.done_ms for write in acked]
         for read in reads:
-            place = bisect_left(done, read.sent_ms)
-            expected = acked[place - 1].number if place else None
+            index = bisect_left(done, read.sent_ms)
+            expected = acked[index - 1].number if index else None
             odd = Odd(self._key, read.found, expected, read.done_ms, read.node)
             if self._judge_value(read.found, read.done_ms, expected, read.node):
                 continue

@@ -47,7 +47,7 @@ def clash(servers: Iterable[str]) -> tuple[str, str] | None:
     return (redis, valkey) if redis is not None and valkey is not None else None
 
 
-def refuse_clash(servers: Iterable[str], hint: str) -> None:
+def check_compatible(servers: Iterable[str], hint: str) -> None:
     """Raises PlanError when some of `servers` cannot be in one cluster."""
     if (found := clash(servers)) is not None:
         raise PlanError(f"{' and '.join(found)} cannot be in one cluster: {MISREAD}", hint)

@@ -48,7 +48,7 @@ def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
         f"Function libraries that differ between primaries are not copied: {_list(libraries)}; {WHERE}.",
         f"It has ACL users that the others lack: {_list(own)}.",
     ]
-    told = [risk for risk, names in zip(risks, (unsure, libraries, own), strict=True) if names]
+    present = [risk for risk, names in zip(risks, (unsure, libraries, own), strict=True) if names]
     others = [inspection.facts_of(member).config or {} for member in members]
     drift = (
         [*_other_settings(others, facts.config or {})]
@@ -59,7 +59,7 @@ def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
         users=tuple(name for name, digest in same.items() if has.get(name) != digest),
         added=tuple(name for name in same if name not in has),
         unsure=tuple(unsure),
-        risks=(*told, *(f"{text}." for text in drift)),
+        risks=(*present, *(f"{text}." for text in drift)),
     )
 
 
@@ -86,9 +86,9 @@ def _compared(
     inspection: Inspection, members: Iterable[Member], pick: Callable[[NodeFacts], Mapping[str, str] | None]
 ) -> tuple[dict[str, str], list[str]]:
     """The digests, by name, on which all reporting members agree, and the names on which they differ."""
-    told = [named for member in members if (named := pick(inspection.facts_of(member))) is not None]
-    names = sorted({name for named in told for name in named})
-    same = {name: told[0][name] for name in names if len({named.get(name) for named in told}) == 1}
+    reported = [named for member in members if (named := pick(inspection.facts_of(member))) is not None]
+    names = sorted({name for named in reported for name in named})
+    same = {name: reported[0][name] for name in names if len({named.get(name) for named in reported}) == 1}
     return same, [name for name in names if name not in same]
 
 

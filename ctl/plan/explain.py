@@ -236,23 +236,24 @@ def _step(snapshot: ClusterSnapshot, replica: Member) -> str:
 def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> list[Statement]:
     """Whether either end reports the slot as migrating or importing, and any atomic migrations of it."""
     snapshot = inspection.snapshot
-    told, evidence = [], []
+    sentences, evidence = [], []
     for member in snapshot.members:
-        for ends, word, way in (
+        for ends, label, way in (
             (member.line.migrating, "to", "MIGRATING"),
             (member.line.importing, "from", "IMPORTING"),
         ):
             if slot in ends:
                 other = _name(snapshot, ends[slot])
-                told.append(f"{member.name} is {way.lower()} it {word} {other}")
+                sentences.append(f"{member.name} is {way.lower()} it {label} {other}")
                 evidence.append(f"{member.name}: {way}, {count(counts.get(member.node_id, 0), 'key')} there")
     statements = []
-    if told:
+    if sentences:
         statements.append(
             Statement(
-                f"It is open: {'; '.join(told)}. Clients are sent to the target for keys that have moved.",
+                f"It is open: {'; '.join(sentences)}. "
+                "Clients are sent to the target for keys that have moved.",
                 (*evidence, "`ctl cluster fix` finishes a move that was interrupted"),
-                "bad" if len(told) < 2 else "plain",
+                "bad" if len(sentences) < 2 else "plain",
             )
         )
     for view in snapshot.views:
@@ -266,7 +267,7 @@ def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> l
 
 
 def _ranges(text: str) -> SlotSet:
-    pairs = (word.partition("-") for word in text.split())
+    pairs = (part.partition("-") for part in text.split())
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 

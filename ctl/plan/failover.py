@@ -60,7 +60,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     if primary is None:
         raise PlanError(f"{replica.name} is a replica of an unknown node")
     if mode != "takeover":
-        refuse_without_majority(snapshot)
+        require_majority(snapshot)
     if mode == "graceful" and not primary.healthy:
         raise SilentError(
             f"its primary {primary.name} does not answer, so a graceful fail-over is not possible",
@@ -74,7 +74,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     return Failover(replica, primary, mode)
 
 
-def refuse_without_majority(snapshot: ClusterSnapshot) -> None:
+def require_majority(snapshot: ClusterSnapshot) -> None:
     """Raises SilentError if no replica can be elected. The hint lists takeovers that restore the cluster."""
     voters = [member for member in snapshot.primaries if member.line.slots]
     silent = [member for member in voters if _is_gone(snapshot, member)]
@@ -146,7 +146,7 @@ def unlinked(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
     return None
 
 
-def unsettled(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
+def unmet_condition(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
     """A message about the first reachable node that does not see the promotion yet; None if all do."""
     for view in snapshot.views:
         line = next((line for line in view.lines if line.node_id == failover.replica.node_id), None)
@@ -170,9 +170,9 @@ def votes_kept_ms(replica: Member, node_timeout_ms: int) -> int:
     return max(4 * node_timeout_ms, 4_000) if replica.server.startswith("redis ") else 0
 
 
-def probe_key(slots: SlotSet, word: str) -> bytes:
-    """An otherwise unused key `{n}:word` that hashes to one of `slots`, which must not be empty."""
+def probe_key(slots: SlotSet, suffix: str) -> bytes:
+    """An otherwise unused key `{n}:suffix` that hashes to one of `slots`, which must not be empty."""
     assert slots, "no slots to probe"
     return next(
-        key for number in range(1 << 30) if key_slot(key := b"{%d}:%b" % (number, word.encode())) in slots
+        key for number in range(1 << 30) if key_slot(key := b"{%d}:%b" % (number, suffix.encode())) in slots
     )

@@ -43,8 +43,8 @@ def parse_times(reply: Value) -> dict[int, int] | None:
     if not isinstance(reply, list) or not reply:
         return None
     calls: Counter[int] = Counter()
-    for name, told in zip(reply[::2], reply[1::2], strict=False):
-        match name, told:
+    for name, details in zip(reply[::2], reply[1::2], strict=False):
+        match name, details:
             case bytes(), [b"calls", int(), b"histogram_usec", list(buckets)]:
                 if not name.decode(errors="replace").lower().startswith(OWN_QUESTIONS):
                     _add(calls, buckets)

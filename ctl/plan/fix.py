@@ -194,11 +194,11 @@ class _Planner:
             assert owner is not None
             if not self._disputed(slot, inspection.owners[slot]):
                 truth[owner.node_id] |= SlotSet([slot])
-        settled = SlotSet()
+        handled = SlotSet()
         for slots in truth.values():
-            settled |= slots
+            handled |= slots
         for view in self._snapshot.views:
-            wrong = differing(truth, view.owners()) & settled
+            wrong = differing(truth, view.owners()) & handled
             # A node cannot accept the claim of a node it does not know; a separate repair introduces them.
             known = {line.node_id for line in view.lines}
             for node_id, slots in truth.items():

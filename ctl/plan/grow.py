@@ -13,7 +13,7 @@ from ctl.plan.change import Attach, Equip, Join, Leave, Move, Start, Step, Stop
 from ctl.plan.equip import Equipment
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count
-from ctl.plan.moves import moves_of, owners_of, refuse_unless_settled
+from ctl.plan.moves import moves_of, owners_of, require_stable_slots
 from ctl.plan.steps import PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
@@ -50,7 +50,7 @@ def neediest(
     return min(able, key=need)
 
 
-def refuse_another_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None) -> None:
+def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None) -> None:
     """For adding a node that is already a member: raises PlanError unless it follows `replica_of`, if set."""
     if replica_of is not None and member.line.primary_id != find_one(snapshot, replica_of).node_id:
         followed = snapshot.member(member.line.primary_id or "")
@@ -89,7 +89,7 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     """
     steps: list[Step] = []
     if member.line.slots:
-        refuse_unless_settled(snapshot)
+        require_stable_slots(snapshot)
         steps += _emptied(snapshot, member)
     added: dict[str, int] = {}
     for replica in snapshot.replicas_of(member.node_id):

@@ -24,7 +24,7 @@ class BusySlot:
 
 
 @dataclass(frozen=True, slots=True)
-class NotedKey:
+class NotableKey:
     node_id: str
     key: SampledKey
     slot: int
@@ -77,21 +77,21 @@ def busiest_slots(
     return tuple(found[:LISTED])
 
 
-def big_keys(examination: Examination) -> tuple[NotedKey, ...]:
+def big_keys(examination: Examination) -> tuple[NotableKey, ...]:
     """The largest of the sampled keys, largest first."""
     sized = [each for each in _keys(examination) if each.key.size_bytes is not None]
     return tuple(sorted(sized, key=lambda each: -(each.key.size_bytes or 0))[:LISTED])
 
 
-def hot_keys(examination: Examination) -> tuple[NotedKey, ...]:
+def hot_keys(examination: Examination) -> tuple[NotableKey, ...]:
     """The most used of the sampled keys, in order; empty unless the nodes use an LFU policy."""
     used = [each for each in _keys(examination) if each.key.frequency]
     return tuple(sorted(used, key=lambda each: -(each.key.frequency or 0))[:LISTED])
 
 
-def _keys(examination: Examination) -> list[NotedKey]:
+def _keys(examination: Examination) -> list[NotableKey]:
     return [
-        NotedKey(node_id, key, key_slot(key.name))
+        NotableKey(node_id, key, key_slot(key.name))
         for node_id, vitals in examination.vitals.items()
         for key in vitals.keys or ()
     ]

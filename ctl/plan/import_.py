@@ -101,20 +101,20 @@ class Origin:
         return f"ctl cluster import {self.node} --reopen"
 
 
-def database(word: bytes) -> int:
+def database(arg: bytes) -> int:
     """Parses a database number, as in SELECT; -1 if it is not a number."""
-    return int(word) if word.isdigit() else -1
+    return int(arg) if arg.isdigit() else -1
 
 
 def databases(argv: Argv, selected: int) -> set[int]:
     """The databases that a command reads or writes when it runs in database `selected`."""
     name = argv[0].lower()
     if name == b"swapdb":
-        return {database(word) for word in argv[1:3]}
+        return {database(arg) for arg in argv[1:3]}
     if name == b"move":
         return {selected, database(argv[2])}
     if name == b"copy":
-        options = [word.lower() for word in argv[3:]]
+        options = [arg.lower() for arg in argv[3:]]
         if b"db" in options[:-1]:
             return {selected, database(argv[4 + options.index(b"db")])}
     return {selected}
@@ -148,28 +148,28 @@ def positions_of(argv: Argv, found: Sequence[bytes]) -> list[int]:
     """The indexes in `argv` of `found`, the keys that the server reported."""
     if argv[0].lower() in _NUMBERED:
         return [1, *range(3, 3 + int(argv[2]))]
-    places, start = [], 1
+    positions, start = [], 1
     for key in found:
         at = next((at for at in (*range(start, len(argv)), *range(1, start)) if argv[at] == key), None)
         assert at is not None, (argv, key)
-        places.append(at)
+        positions.append(at)
         start = at + 1
-    return places
+    return positions
 
 
-def written(argv: Argv, places: Sequence[int]) -> list[bytes]:
-    """The keys that a command modifies; `places` are the indexes of all its keys."""
+def written(argv: Argv, positions: Sequence[int]) -> list[bytes]:
+    """The keys that a command modifies; `positions` are the indexes of all its keys."""
     name = argv[0].lower()
     if name.endswith(b"store") or name in (b"pfmerge", b"bitop"):
-        places = places[:1]
+        positions = positions[:1]
     elif name in (b"copy", b"sort", b"georadius", b"georadiusbymember"):
-        places = places[-1:]
-    return [argv[at] for at in places]
+        positions = positions[-1:]
+    return [argv[at] for at in positions]
 
 
-def split(argv: Argv, places: Sequence[int]) -> Split:
-    """Splits a command by slot; `places` are the indexes of its keys."""
-    slots = {key_slot(argv[at]) for at in places}
+def split(argv: Argv, positions: Sequence[int]) -> Split:
+    """Splits a command by slot; `positions` are the indexes of its keys."""
+    slots = {key_slot(argv[at]) for at in positions}
     name = argv[0].lower()
     if name == b"restore-asking":
         argv = [b"RESTORE", *argv[1:]]

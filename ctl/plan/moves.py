@@ -18,7 +18,7 @@ REDIRECTIONS = (
 )
 
 
-def refuse_unless_settled(snapshot: ClusterSnapshot) -> None:
+def require_stable_slots(snapshot: ClusterSnapshot) -> None:
     """Raises PlanError unless slots can move safely: none is open or disputed, and all owners are healthy."""
     opened = [member for member in snapshot.members if member.line.migrating or member.line.importing]
     if opened:
@@ -73,15 +73,15 @@ def owners_of(snapshot: ClusterSnapshot) -> dict[int, str]:
 def parse_slots(text: str) -> SlotSet:
     """Parses `0-99,200`. Raises a PlanError that says what is wrong."""
     ranges = []
-    for word in filter(None, (part.strip() for part in text.split(","))):
-        first, dash, last = word.partition("-")
+    for item in filter(None, (part.strip() for part in text.split(","))):
+        first, dash, last = item.partition("-")
         try:
             pair = (int(first), int(last if dash else first))
             ranges.append(pair)
             SlotSet.from_ranges([pair])
         except ValueError:
             raise ArgumentError(
-                f"{word!r} is not a slot or range of slots", "Slots are 0 to 16383, as in: --slot 0-99,200"
+                f"{item!r} is not a slot or range of slots", "Slots are 0 to 16383, as in: --slot 0-99,200"
             ) from None
     if not ranges:
         raise ArgumentError("--slot names no slot", "As in: --slot 0-99,200")

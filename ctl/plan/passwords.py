@@ -175,43 +175,43 @@ def silent(snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], among: Co
     return [member.name for member in snapshot.members if is_missed(member)]
 
 
-def refuse_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Holding]) -> None:
+def check_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Holding]) -> None:
     """Raises PlanError if the user's password cannot be changed. `holdings` are by node id."""
     names = {member.node_id: member.name for member in snapshot.members}
     lacking = [names[node] for node, holding in holdings.items() if holding.passwords is None]
-    words = _WATCHED if isinstance(snapshot, WatchedSnapshot) else _CLUSTER
+    phrases = _WATCHED if isinstance(snapshot, WatchedSnapshot) else _CLUSTER
     if not holdings:
         raise SilentError("no node answers")
     if len(lacking) == len(holdings):
         # The name is not printed: the operator may have typed the password instead.
         raise ArgumentError(
-            f"{words.whole} no user of that name",
-            f"The argument is a user name; ctl prompts for the password. {words.list_users}",
+            f"{phrases.subject} no user of that name",
+            f"The argument is a user name; ctl prompts for the password. {phrases.list_users}",
         )
     if lacking:
-        raise PlanError(f"{listed(lacking, 'has')} no user {user}", words.compare_users)
+        raise PlanError(f"{listed(lacking, 'has')} no user {user}", phrases.compare_users)
     if open_at := [names[node] for node, holding in holdings.items() if holding.open]:
-        first = words.set_first if user == DEFAULT else "ACL SETUSER gives it the first one."
+        first = phrases.set_first if user == DEFAULT else "ACL SETUSER gives it the first one."
         raise PlanError(f"{user} needs no password at {listed(open_at)}", first)
 
 
-class _Words(NamedTuple):
+class _Phrases(NamedTuple):
     """Message fragments that differ between a cluster and servers with sentinels."""
 
-    whole: str
+    subject: str
     list_users: str
     compare_users: str
     set_first: str
 
 
-_CLUSTER = _Words(
+_CLUSTER = _Phrases(
     "the cluster has",
     "`ctl cluster call ACL USERS` lists the users.",
     "`ctl cluster check` compares users.",
     "`ctl cluster set-config --stdin requirepass` sets the first one. "
     "Clients are refused until they give it.",
 )
-_WATCHED = _Words(
+_WATCHED = _Phrases(
     "there is",
     "`redis-cli ACL USERS` lists the users of a server.",
     "Create it there with ACL SETUSER.",
@@ -219,7 +219,7 @@ _WATCHED = _Words(
 )
 
 
-def places_of(
+def kinds_to_rotate(
     snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], only: str | None
 ) -> tuple[str, ...]:
     """Where a user's password is changed: on the nodes, and on the sentinels too if they share it. `only`
@@ -240,7 +240,7 @@ def places_of(
     return (NODES, SENTINELS) if shared and all(shared) else (NODES,)
 
 
-def refuse_unfit(snapshot: ClusterSnapshot, password: str) -> None:
+def check_sentinel_password(snapshot: ClusterSnapshot, password: str) -> None:
     """Raises PlanError for a password that Redis and Valkey sentinels would quote incorrectly in their
     configuration files, after which they would fail to restart.
     """
@@ -265,8 +265,8 @@ def plan_rotation(
     since_s: float,
     among: Sequence[str] = (NODES,),
 ) -> tuple[PasswordStep, ...]:
-    """`password` is a hash. No steps if it is already the only one everywhere. Raises as `refuse_user`."""
-    refuse_user(snapshot, user, holdings)
+    """`password` is a hash. No steps if it is already the only one everywhere. Raises as `check_user`."""
+    check_user(snapshot, user, holdings)
     before = {node: holding.passwords or () for node, holding in holdings.items()}
     all_of_them = sum(is_among(member, among) for member in snapshot.members)
     if len(holdings) == all_of_them and {*before.values()} == {(password,)}:
@@ -316,7 +316,7 @@ class Who(NamedTuple):
 
 
 def _fields(line: str) -> dict[str, str]:
-    return dict(word.partition("=")[::2] for word in line.split())
+    return dict(pair.partition("=")[::2] for pair in line.split())
 
 
 def is_before(line: str, own: int, seconds: float, user: str) -> bool:
@@ -335,8 +335,8 @@ def named_clients(lines: Iterable[str]) -> str:
     for line in lines:
         found.setdefault(Who.of(line), set()).add(_fields(line).get("addr", ""))
     names = [
-        f"{who.name} at {min(places) if len(places) == 1 else f'{who.host} ({len(places)} connections)'}"
-        for who, places in sorted(found.items())
+        f"{who.name} at {min(addrs) if len(addrs) == 1 else f'{who.host} ({len(addrs)} connections)'}"
+        for who, addrs in sorted(found.items())
     ]
     more = len(names) - SHOWN_CLIENTS
     return ", ".join(names[:SHOWN_CLIENTS]) + (f" and {count(more, 'other')}" if more > 0 else "")

@@ -128,11 +128,11 @@ def rebalance_load(
                 move(slot, size, share.node)
     while any(_off(wanted - lacks[node], wanted, threshold_percent) for node, wanted in takers.items()):
         giver = min(takers, key=lambda node: lacks[node])
-        room = min(-lacks[giver], max(lacks[node] for node in takers))
-        place = bisect_right(ranked[giver], (room, SLOT_COUNT)) - 1
-        if place < 0 or not ranked[giver][place][0]:
+        capacity = min(-lacks[giver], max(lacks[node] for node in takers))
+        index = bisect_right(ranked[giver], (capacity, SLOT_COUNT)) - 1
+        if index < 0 or not ranked[giver][index][0]:
             break
-        size, slot = ranked[giver].pop(place)
+        size, slot = ranked[giver].pop(index)
         move(slot, size, giver)
     return to
 

@@ -43,31 +43,40 @@ def own_id(text: str) -> str:
     raise ValueError("this is not a complete nodes.conf: no line is flagged myself")
 
 
-def renew(text: str, name: str, places: Mapping[str, Address]) -> str:
-    """The file's text with new ids; `places` has the copies' addresses, by old id."""
-    lines = [_renew_line(line, places) for line in text.split("\n") if not line.startswith(_ANNOUNCED)]
+def renew(text: str, name: str, addresses: Mapping[str, Address]) -> str:
+    """The file's text with new ids; `addresses` has the copies' addresses, by old id."""
+    lines = [_renew_line(line, addresses) for line in text.split("\n") if not line.startswith(_ANNOUNCED)]
     return _ID.sub(lambda found: new_id(found[0], name), "\n".join(lines))
 
 
-def _renew_line(line: str, places: Mapping[str, Address]) -> str:
+def _renew_line(line: str, addresses: Mapping[str, Address]) -> str:
     line = _BACKUP.sub("", line)
     fields = line.split(" ")
     if len(fields) < _FIELDS or not _ID.fullmatch(fields[0]):
         return line
     node, address, flags, primary, _ping, _pong, epoch, _link, *slots = fields
-    place = places.get(node)
-    words = [word for word in flags.split(",") if word not in _PASSING]
-    if place is None and "myself" not in words:
-        words.append("noaddr")
-    told = [node, _address(address, place), ",".join(words), primary, "0", "0", epoch, "disconnected"]
-    return " ".join([*told, *slots])
+    new_address = addresses.get(node)
+    kept_flags = [flag for flag in flags.split(",") if flag not in _PASSING]
+    if new_address is None and "myself" not in kept_flags:
+        kept_flags.append("noaddr")
+    renewed = [
+        node,
+        _address(address, new_address),
+        ",".join(kept_flags),
+        primary,
+        "0",
+        "0",
+        epoch,
+        "disconnected",
+    ]
+    return " ".join([*renewed, *slots])
 
 
-def _address(told: str, place: Address | None) -> str:
+def _address(text: str, new_address: Address | None) -> str:
     """The copy's `ip:port@bus,hostname,name=value…`, with only the parts that the old address had."""
-    host, port = place or ("", 0)
+    host, port = new_address or ("", 0)
     bus_port = port + BUS_OFFSET if port else 0
-    _, *more = told.split(",")
+    _, *more = text.split(",")
     kept = [f"{pair.partition('=')[0]}=0" if pair.startswith(_PORTS) else pair for pair in more[1:]]
     kept = [pair for pair in kept if pair.startswith((*_KEPT, *_PORTS))]
     return ",".join([f"{host}:{port}@{bus_port}", *([""] if more else []), *kept])

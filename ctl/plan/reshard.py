@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from ctl import text
 from ctl.plan.change import Move
 from ctl.plan.failover import find_one
-from ctl.plan.moves import moves_of, owners_of, primary_named, refuse_unless_settled, taken_from_end
+from ctl.plan.moves import moves_of, owners_of, primary_named, require_stable_slots, taken_from_end
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import slots_named
@@ -24,7 +24,7 @@ def plan_reshard(
     With `slots`, `sources` may be empty and defaults to their owners. Slots that `target` already has stay.
     Raises PlanError if the request is not possible.
     """
-    refuse_unless_settled(snapshot)
+    require_stable_slots(snapshot)
     to = primary_named(snapshot, target, "take")
     givers = _givers(snapshot, sources, to)
     if slots is not None:

@@ -88,11 +88,11 @@ class Outcome:
     notes: list[str] = field(default_factory=list)
 
     @property
-    def whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether everything requested is in the cluster."""
         return not (self.conflict_count or self.refused or self.libraries or self.torn)
 
-    def refuse(self, db: int, key: bytes, why: str) -> None:
+    def record_refusal(self, db: int, key: bytes, why: str) -> None:
         self.refused[key] = why
         self.refused_in.add((db, key))
 

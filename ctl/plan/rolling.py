@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from ctl.plan.change import Restart, Step, Trial
-from ctl.plan.engines import refuse_clash
+from ctl.plan.engines import check_compatible
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.steps import ArgumentError, PlanError
@@ -95,10 +95,10 @@ def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
     return (f"{count(len(same), 'node', 'runs')} {program.name} already, and will be restarted anyway.",)
 
 
-def refuse_mix(snapshot: ClusterSnapshot, program: Program) -> None:
+def check_mixed_versions(snapshot: ClusterSnapshot, program: Program) -> None:
     """Raises PlanError if the program cannot share a cluster with the current servers, even briefly."""
     there = {member.server for member in snapshot.members if member.server}
-    refuse_clash(
+    check_compatible(
         {*there, program.name},
         "Go through Shoal, which works with both: `ctl cluster upgrade --server shoal`, then retry.",
     )

@@ -13,12 +13,12 @@ DEFAULT_USER = {"", "default"}
 """The values of masteruser with which a replica logs in as the default user."""
 
 
-def pairs_of(words: Sequence[str]) -> dict[str, str]:
+def pairs_of(args: Sequence[str]) -> dict[str, str]:
     """`NAME VALUE …` as a dictionary. Raises PlanError for a name without value, or given twice."""
-    if len(words) % 2:
-        raise ArgumentError(f"{words[-1]} has no value", "Give NAME VALUE, or several such pairs.")
+    if len(args) % 2:
+        raise ArgumentError(f"{args[-1]} has no value", "Give NAME VALUE, or several such pairs.")
     values: dict[str, str] = {}
-    for name, value in zip(words[::2], words[1::2], strict=True):
+    for name, value in zip(args[::2], args[1::2], strict=True):
         if name.lower() in values:
             raise ArgumentError(f"{name} is given twice")
         values[name.lower()] = value

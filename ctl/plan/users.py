@@ -17,20 +17,18 @@ Users = Mapping[str, str]
 """Rules by name."""
 _ALL_DATABASES = re.compile(r"(?<=[ (])alldbs(?: |(?=\))|$)")
 _LIMITED = re.compile(r"(?<=[ (])(?:resetdbs|db=\S*)")
-_WORDS = re.compile(r"\(.*?\)(?= |$)|\S+")
+_RULES = re.compile(r"\(.*?\)(?= |$)|\S+")
 
 
 def parse_users(lines: Iterable[str]) -> dict[str, str]:
     """Parses ACL LIST or an ACL file; lines that define no user are skipped."""
-    words = (line.strip().split(" ", 2) for line in lines)
-    return {
-        word[1]: word[2] if len(word) > 2 else "" for word in words if word[0] == "user" and len(word) > 1
-    }
+    rows = (line.strip().split(" ", 2) for line in lines)
+    return {row[1]: row[2] if len(row) > 2 else "" for row in rows if row[0] == "user" and len(row) > 1}
 
 
 def arguments_of(rules: str) -> list[str]:
     """Splits rules into arguments for ACL SETUSER; a selector is one argument."""
-    return _WORDS.findall(rules)
+    return _RULES.findall(rules)
 
 
 def understood(text: str, server: str) -> str:
@@ -47,9 +45,9 @@ def is_changed(before: str, after: str) -> bool:
     """Whether passwords, flags or patterns differ. Ignores command rules, whose form varies by version."""
     ours, theirs = (
         {
-            word
-            for word in arguments_of(understood(rules, ""))
-            if word[0] not in "+-(" and word != "sanitize-payload"
+            rule
+            for rule in arguments_of(understood(rules, ""))
+            if rule[0] not in "+-(" and rule != "sanitize-payload"
         }
         for rules in (before, after)
     )

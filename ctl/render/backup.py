@@ -16,10 +16,10 @@ from ctl.plan.backup_series import Added, Taken
 from ctl.plan.restore import CONFLICTS_KEPT, Outcome, Restore
 from ctl.render.cluster import print_fitting
 from ctl.render.console import stderr
+from ctl.render.formatting import duration, memory, plural, rate
 from ctl.render.machine import Json
 from ctl.render.progress import bar
 from ctl.render.terminal import warn
-from ctl.render.words import duration, memory, plural, rate
 from ctl.text import name_of, one_line, span
 
 SHOWN_CONFLICTS = 10
@@ -60,8 +60,8 @@ def print_sources(console: Console, sources: tuple[Source, ...], directory: Path
     console.print(Text(f"back up {plural(len(sources), 'shard')} to {directory}", style="bold"))
     for source in sources:
         view = source.giver.view
-        words = f"  {source.address}  slots {slots_text(source.primary.line.slots)}"
-        line = Text(words)
+        heading = f"  {source.address}  slots {slots_text(source.primary.line.slots)}"
+        line = Text(heading)
         if source.giver is not source.primary:
             line.append(f", a replica of {source.primary.name}")
         line.append(f"  {plural(view.key_count if view else 0, 'key')}", style="dim")
@@ -139,8 +139,8 @@ def print_series(console: Console, backups: Sequence[Taken], wrong: Sequence[str
 def state_of_backup(taken: Taken) -> str:
     """`complete`, `tested`, or the failure; and whether the backup's files are in a store."""
     record = taken.record
-    word = f"damaged: {record.failure}" if record.failure else "tested" if record.tested_at else "complete"
-    return f"{word}, in the store" if record.stored else word
+    status = f"damaged: {record.failure}" if record.failure else "tested" if record.tested_at else "complete"
+    return f"{status}, in the store" if record.stored else status
 
 
 def series_document(backups: Sequence[Taken], wrong: Sequence[str]) -> dict[str, Json]:
@@ -219,14 +219,14 @@ def outcome_document(outcome: Outcome) -> dict[str, Json]:
 
 def print_outcome(console: Console, outcome: Outcome) -> None:
     took_s = max(outcome.took_ms, 1) / 1000
-    words = [f"{plural(outcome.restored, 'key')} written"]
+    phrases = [f"{plural(outcome.restored, 'key')} written"]
     if outcome.size_bytes:
-        words.append(f"{memory(outcome.size_bytes)} ({rate(outcome.size_bytes, took_s)})")
+        phrases.append(f"{memory(outcome.size_bytes)} ({rate(outcome.size_bytes, took_s)})")
     if outcome.functions:
-        words.append(f"{plural(outcome.functions, 'function library')} loaded")
+        phrases.append(f"{plural(outcome.functions, 'function library')} loaded")
     if outcome.commands:
-        words.append(f"{plural(outcome.commands, 'command')} followed")
-    console.print(f"{', '.join(words)} in {duration(outcome.took_ms)}")
+        phrases.append(f"{plural(outcome.commands, 'command')} followed")
+    console.print(f"{', '.join(phrases)} in {duration(outcome.took_ms)}")
     if outcome.existing:
         console.print(f"{plural(outcome.existing, 'key')} skipped: already in the cluster")
     if outcome.expired:

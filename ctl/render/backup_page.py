@@ -6,7 +6,7 @@ from pathlib import Path
 
 from ctl.plan.backup import Manifest
 from ctl.render import html
-from ctl.render.words import duration, memory, plural, rate
+from ctl.render.formatting import duration, memory, plural, rate
 
 
 def backup_page(manifest: Manifest, directory: Path) -> str:

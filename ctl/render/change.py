@@ -11,9 +11,9 @@ from ctl.plan.change import Change, Configure, Move, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.passwords import PasswordStep
 from ctl.plan.wording import shown_value, step_title
+from ctl.render.formatting import duration, memory, plural, rate
 from ctl.render.machine import Json
 from ctl.render.terminal import warn
-from ctl.render.words import duration, memory, plural, rate
 from ctl.text import shortened
 
 
@@ -37,8 +37,8 @@ def cost(keys: int | None, size_bytes: int | None) -> str:
     """`24,412 keys, about 3.2M`."""
     if keys is None:
         return "keys not counted"
-    words = plural(keys, "key")
-    return words if size_bytes is None else f"{words}, about {memory(size_bytes)}"
+    text = plural(keys, "key")
+    return text if size_bytes is None else f"{text}, about {memory(size_bytes)}"
 
 
 def plan_document(change: Change) -> dict[str, Json]:
@@ -67,10 +67,10 @@ def outcome_line(
     *, slots: int, keys: int, size_bytes: int, atomic_slots: int, pause_ms: float | None, took_ms: int
 ) -> str:
     """What a run moved, in one line."""
-    words = [f"{plural(slots, 'slot')} moved", plural(keys, "key")]
+    phrases = [f"{plural(slots, 'slot')} moved", plural(keys, "key")]
     if size_bytes:
-        words.append(f"{memory(size_bytes)} ({rate(size_bytes, max(took_ms, 1) / 1000)})")
-    line = f"{', '.join(words)} in {duration(took_ms)}"
+        phrases.append(f"{memory(size_bytes)} ({rate(size_bytes, max(took_ms, 1) / 1000)})")
+    line = f"{', '.join(phrases)} in {duration(took_ms)}"
     if atomic_slots:
         line += ", in one step for clients"
     if pause_ms is not None:

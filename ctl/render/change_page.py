@@ -10,29 +10,29 @@ from ctl.plan.watch import owners
 from ctl.plan.wording import step_title
 from ctl.render import html
 from ctl.render.change import cost
+from ctl.render.formatting import duration, memory
 from ctl.render.html import Html
-from ctl.render.words import duration, memory
 from ctl.snapshot import ClusterSnapshot
 
 STEPS = 200
 
 
 def change_page(
-    change: Change, direction: str, after: ClusterSnapshot, took_ms: int, told: Sequence[Progress]
+    change: Change, direction: str, after: ClusterSnapshot, took_ms: int, reports: Sequence[Progress]
 ) -> str:
-    """`direction` is `done` or `rolled back`; `told` are the progress reports of the run."""
+    """`direction` is `done` or `rolled back`; `reports` are the progress reports of the run."""
     names = {seat.node: seat.address for seat in change.roster.seats}
     names |= {member.node_id: member.name for member in after.members}
     before = {seat.node: seat.slots for seat in change.roster.seats if seat.slots}
-    parts = [html.heading(direction.capitalize(), "good"), _first_figures(took_ms, told)]
+    parts = [html.heading(direction.capitalize(), "good"), _first_figures(took_ms, reports)]
     if change.moves:
         parts += [
             html.heading("Slots"),
             html.figure("before", html.slots(before, names)),
             html.figure("after", html.slots(owners(after), names)),
         ]
-    if len(told) > 1:
-        parts += [html.heading("Slots moved per second"), _pace(told)]
+    if len(reports) > 1:
+        parts += [html.heading("Slots moved per second"), _pace(reports)]
     steps = [
         (str(number), step_title(step, change.roster)) for number, step in enumerate(change.steps, start=1)
     ]
@@ -43,10 +43,10 @@ def change_page(
     return html.page(f"{change.verb}: {change.title}", parts)
 
 
-def _first_figures(took_ms: int, told: Sequence[Progress]) -> Html:
+def _first_figures(took_ms: int, reports: Sequence[Progress]) -> Html:
     shown = [("took", duration(took_ms))]
-    if told:
-        last = told[-1]
+    if reports:
+        last = reports[-1]
         shown += [("slots moved", f"{last.slots_done:,}"), ("keys", f"{last.keys_done:,}")]
         if last.bytes_done:
             shown.append(("data", memory(last.bytes_done)))
@@ -55,13 +55,13 @@ def _first_figures(took_ms: int, told: Sequence[Progress]) -> Html:
     return html.figures(shown)
 
 
-def _pace(told: Sequence[Progress]) -> Html:
+def _pace(reports: Sequence[Progress]) -> Html:
     """Slots moved between two progress reports are spread evenly over that interval."""
-    whole_s = told[-1].elapsed_s or 1.0
-    step_s = whole_s / STEPS
+    total_s = reports[-1].elapsed_s or 1.0
+    step_s = total_s / STEPS
     rates = [0.0] * STEPS
     before_s, had = 0.0, 0
-    for each in told:
+    for each in reports:
         first, last = (
             int(before_s / step_s),
             min(STEPS, max(int(before_s / step_s) + 1, int(each.elapsed_s / step_s))),
@@ -70,4 +70,4 @@ def _pace(told: Sequence[Progress]) -> Html:
             rates[at] += (each.slots_done - had) / ((last - first) * step_s)
         before_s, had = each.elapsed_s, each.slots_done
     most = max(rates)
-    return html.figure(f"up to {most:,.0f}", html.area(rates, most), html.scale("0 s", f"{whole_s:.1f} s"))
+    return html.figure(f"up to {most:,.0f}", html.area(rates, most), html.scale("0 s", f"{total_s:.1f} s"))

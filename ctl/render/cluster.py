@@ -12,7 +12,7 @@ from rich.text import Text
 from ctl.plan.check import Condition, condition
 from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
-from ctl.render.words import health, memory, plural, primary_of, state_of
+from ctl.render.formatting import health, memory, plural, primary_of, state_of
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import name_of, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -28,10 +28,10 @@ CONDITION_STYLES = {"ok": "green", "warning": "yellow", "error": "red", "fail": 
 SEVERITY_STYLES = {"error": "red", "warning": "yellow", "info": "cyan"}
 
 
-def summary(snapshot: ClusterSnapshot, known: Sequence[Finding] = (), word: Condition | None = None) -> Text:
+def summary(snapshot: ClusterSnapshot, known: Sequence[Finding] = (), label: Condition | None = None) -> Text:
     """`cluster error · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 6`.
 
-    Unless given, `word` is derived from the most serious finding, including the `known` ones.
+    Unless given, `label` is derived from the most serious finding, including the `known` ones.
     """
     alive = [member for member in snapshot.members if not member.failed_by]
     primaries = sum(1 for member in alive if member.is_primary)
@@ -39,8 +39,8 @@ def summary(snapshot: ClusterSnapshot, known: Sequence[Finding] = (), word: Cond
     if snapshot.failed:
         roles.append(f"{len(snapshot.failed)} failed")
     absent = sum(1 for member in alive if not member.reachable)
-    word = word or condition(snapshot, known)
-    line = Text("cluster ").append(word, style=f"bold {CONDITION_STYLES[word]}")
+    label = label or condition(snapshot, known)
+    line = Text("cluster ").append(label, style=f"bold {CONDITION_STYLES[label]}")
     parts = [
         ", ".join(roles),
         f"{SLOT_COUNT - len(snapshot.uncovered)} of {SLOT_COUNT} slots",
@@ -57,10 +57,10 @@ def print_status(
     console: Console,
     snapshot: ClusterSnapshot,
     known: Sequence[Finding] = (),
-    word: Condition | None = None,
+    label: Condition | None = None,
 ) -> None:
     """Prints which node serves which slots: one line per node, replicas below their primary."""
-    console.print(summary(snapshot, known, word))
+    console.print(summary(snapshot, known, label))
     columns = ("Node", "Role", "Slots", "Replica of", "State", "Keys", "Memory")
     rows = [_status_row(snapshot, member) for member in snapshot.members]
     # "Replica of" can be dropped, since replicas are listed below their primary.
@@ -172,5 +172,5 @@ def _slots(slots: SlotSet) -> Text:
 
 
 def _style(member: Member) -> str:
-    word = health(member)
-    return "yellow" if word == "ok" and member.link_state in ("down", "syncing") else STYLES[word]
+    label = health(member)
+    return "yellow" if label == "ok" and member.link_state in ("down", "syncing") else STYLES[label]

@@ -26,7 +26,7 @@ def show(snapshot: ClusterSnapshot, notes: Sequence[str] = (), *, as_json: bool)
     if as_json:
         say(machine.text({**machine.cluster(snapshot), "notes": notes}))
         return
-    print_status(stdout(), snapshot, word="ok")
+    print_status(stdout(), snapshot, label="ok")
 
 
 def show_local(
@@ -44,7 +44,7 @@ def show_local(
     if as_json:
         say(machine.text({**machine.cluster(snapshot), "directory": str(directory), "notes": notes}))
         return
-    print_status(stdout(), snapshot, word="ok")
+    print_status(stdout(), snapshot, label="ok")
     address = snapshot.primaries[0].address
     assert address is not None, "a local node has an address"
     stdout().print(

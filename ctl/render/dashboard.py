@@ -14,7 +14,7 @@ from ctl.plan.doctor_facts import Examination
 from ctl.plan.figures import Figures
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.stopped import suggest_start
-from ctl.plan.hot_spots import BusySlot, CostlyKey, NotedKey, big_keys, hot_keys
+from ctl.plan.hot_spots import BusySlot, CostlyKey, NotableKey, big_keys, hot_keys
 from ctl.plan.takeover import Takeover
 from ctl.plan.under_way import UnderWay
 from ctl.plan.watch import Happening, Sample
@@ -132,7 +132,7 @@ def closer(
     }
 
 
-def failovers(told: Iterable[Takeover]) -> list[Json]:
+def failovers(takeovers: Iterable[Takeover]) -> list[Json]:
     return [
         {
             "node": each.node,
@@ -143,7 +143,7 @@ def failovers(told: Iterable[Takeover]) -> list[Json]:
                 for phase in each.phases
             ],
         }
-        for each in told
+        for each in takeovers
     ]
 
 
@@ -163,7 +163,7 @@ def _under_way(each: UnderWay) -> dict[str, Json]:
     }
 
 
-def _key(each: NotedKey) -> dict[str, Json]:
+def _key(each: NotableKey) -> dict[str, Json]:
     return {
         "key": each.key.text,
         "node": each.node_id,

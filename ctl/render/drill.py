@@ -12,7 +12,7 @@ from rich.text import Text
 from ctl.plan.drill import Drill
 from ctl.plan.drill_report import Report
 from ctl.render.drill_page import drill_page
-from ctl.render.drill_tables import Section, heading, sections, verdict_word
+from ctl.render.drill_tables import Section, heading, sections, verdict_label
 from ctl.render.machine import Json
 from ctl.render.terminal import warn
 
@@ -48,7 +48,7 @@ def document(report: Report) -> dict[str, Json]:
     return {
         "drill": report.drill.kind,
         "title": report.drill.title,
-        "verdict": verdict_word(report).lower(),
+        "verdict": verdict_label(report).lower(),
         "judgements": [asdict(each) for each in report.verdict],
         "began_at_s": report.began_at_s,
         "interrupted": report.interrupted,

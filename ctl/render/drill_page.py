@@ -8,9 +8,9 @@ from ctl.plan.drill_outage import Outage
 from ctl.plan.drill_pace import Pace
 from ctl.plan.drill_report import Report
 from ctl.render import html
-from ctl.render.drill_tables import LISTED_MAX, Section, heading, sections, verdict_word
+from ctl.render.drill_tables import LISTED_MAX, Section, heading, sections, verdict_label
+from ctl.render.formatting import duration
 from ctl.render.html import Html
-from ctl.render.words import duration
 
 HEALED = "healed"
 _APART = (HEALED, "all is well again")
@@ -19,7 +19,7 @@ _APART = (HEALED, "all is well again")
 def drill_page(report: Report) -> str:
     """One self-contained file."""
     verdict, *rest = sections(report)
-    parts = [*_section(verdict, verdict_word(report)), _first_figures(report)]
+    parts = [*_section(verdict, verdict_label(report)), _first_figures(report)]
     if len(report.milestones) > 1 and report.drill.kind != "restart-rolling":
         parts += [html.heading("Phases, after the fault"), _phases(report)]
     if report.paces:
@@ -54,12 +54,12 @@ def _first_figures(report: Report) -> Html:
 def _phases(report: Report) -> Html:
     """Each phase starts where the previous one ended. Healing is left out, since the drill decides when."""
     reached = [each for each in report.milestones if each.name not in _APART]
-    told, before_ms = [], 0.0
+    spans, before_ms = [], 0.0
     for each in reached[1:]:
-        words = f"{duration(round(each.at_ms))} {each.node}"
-        told.append((each.name, min(before_ms, each.at_ms), each.at_ms, words))
+        label = f"{duration(round(each.at_ms))} {each.node}"
+        spans.append((each.name, min(before_ms, each.at_ms), each.at_ms, label))
         before_ms = each.at_ms
-    return html.phases(told)
+    return html.phases(spans)
 
 
 def _shards(report: Report) -> Iterator[Html]:

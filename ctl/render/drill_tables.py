@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from ctl.plan.drill_report import Report
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 
 LISTED_MAX = 20
 MARKS_MAX = 60
@@ -27,7 +27,7 @@ class Section:
     sentences: tuple[str, ...] = ()
 
 
-def verdict_word(report: Report) -> str:
+def verdict_label(report: Report) -> str:
     return "PASSED" if report.passed else "FAILED"
 
 
@@ -67,7 +67,7 @@ def _verdict(report: Report) -> Section:
         sentences.append("Interrupted: the fault was healed early.")
     sentences += report.notes
     return Section(
-        f"Verdict: {verdict_word(report)}", ("what", "allowed", "found", ""), tuple(rows), tuple(sentences)
+        f"Verdict: {verdict_label(report)}", ("what", "allowed", "found", ""), tuple(rows), tuple(sentences)
     )
 
 

@@ -9,8 +9,8 @@ from ctl.plan.change_file import step_to_json
 from ctl.plan.fix import Collision, Copy, Diagnosis
 from ctl.plan.repairs import Bump, Settle
 from ctl.plan.wording import step_title
+from ctl.render.formatting import memory
 from ctl.render.machine import Json, ranges
-from ctl.render.words import memory
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import count, name_of, one_line
 
@@ -41,10 +41,10 @@ def print_left(console: Console, diagnosis: Diagnosis) -> None:
 
 
 def _print_collision(console: Console, collision: Collision, snapshot: ClusterSnapshot) -> None:
-    word = "the same" if collision.same else "two values"
+    label = "the same" if collision.same else "two values"
     name = name_of(collision.key)
     where = f"slot {collision.slot}" + (f", database {collision.db}," if collision.db else "")
-    console.print(Text(f"key {name} of {where} is on {len(collision.copies)} nodes, {word}:"))
+    console.print(Text(f"key {name} of {where} is on {len(collision.copies)} nodes, {label}:"))
     for copy in collision.copies:
         member = snapshot.member(copy.node)
         console.print(Text(f"     {member.name if member else copy.node[:8]}  {_copy(copy)}", style="dim"))

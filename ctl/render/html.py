@@ -11,7 +11,7 @@ from html import escape
 from importlib.resources import files
 from typing import NewType
 
-from ctl.render.words import plural
+from ctl.render.formatting import plural
 from gossip.slots import SLOT_COUNT, SlotSet
 
 Html = NewType("Html", str)
@@ -51,22 +51,22 @@ def _row(tag: str, cells: Iterable[str]) -> str:
     return f"<tr>{''.join(f'<{tag}>{escape(cell)}</{tag}>' for cell in cells)}</tr>"
 
 
-def figures(told: Iterable[tuple[str, str]]) -> Html:
+def figures(pairs: Iterable[tuple[str, str]]) -> Html:
     """The headline figures, from (name, value) pairs."""
-    parts = (f"<div><dt>{escape(name)}</dt><dd>{escape(value)}</dd></div>" for name, value in told)
+    parts = (f"<div><dt>{escape(name)}</dt><dd>{escape(value)}</dd></div>" for name, value in pairs)
     return Html(f'<dl class="figures">{"".join(parts)}</dl>')
 
 
-def phases(told: Sequence[tuple[str, float, float, str]]) -> Html:
+def phases(spans: Sequence[tuple[str, float, float, str]]) -> Html:
     """One bar per row, each from (name, begin, end, label), on a shared scale that starts at 0."""
-    whole = max((end for _, _, end, _ in told), default=0) or 1
+    total = max((end for _, _, end, _ in spans), default=0) or 1
     lines = []
-    for name, begin, end, words in told:
-        left, width = 100 * max(0, begin) / whole, 100 * max(0, end - begin) / whole
+    for name, begin, end, label in spans:
+        left, width = 100 * max(0, begin) / total, 100 * max(0, end - begin) / total
         bar = (
             f'<span class="track"><i style="margin-left:{min(left, 99):.2f}%;width:{width:.2f}%"></i></span>'
         )
-        lines.append(f"<li><b>{escape(name)}</b>{bar}<span>{escape(words)}</span></li>")
+        lines.append(f"<li><b>{escape(name)}</b>{bar}<span>{escape(label)}</span></li>")
     return Html(f'<ol class="phases">{"".join(lines)}</ol>')
 
 
@@ -106,9 +106,9 @@ def moment(at: float) -> Html:
     return Html(f'<line class="at" x1="{x:.1f}" x2="{x:.1f}" y1="0" y2="{HEIGHT}"/>')
 
 
-def scale(*words: str) -> Html:
+def scale(*labels: str) -> Html:
     """The labels below a chart, from left to right."""
-    return Html(f'<div class="scale">{"".join(f"<span>{escape(word)}</span>" for word in words)}</div>')
+    return Html(f'<div class="scale">{"".join(f"<span>{escape(label)}</span>" for label in labels)}</div>')
 
 
 def _y(value: float, most: float) -> float:

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
-from ctl.render.words import health
+from ctl.render.formatting import health
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import json_text, name_of
 from gossip.slots import SLOT_COUNT, SlotSet

@@ -12,7 +12,7 @@ from rich.text import Text
 from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
 from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
 from ctl.render.console import stderr
-from ctl.render.words import duration, plural, rate
+from ctl.render.formatting import duration, plural, rate
 
 BAR_WIDTH = 24
 REMIND_EVERY_S = 30.0
@@ -56,24 +56,24 @@ def progress(*, quiet: bool) -> Iterator[OnChangeEvent]:
 
 def _lines(console: Console) -> OnChangeEvent:
     """For a file or a pipe: prints notes, and an occasional reminder during long waits."""
-    told, at_s = "", -REMIND_EVERY_S
+    last_shown, at_s = "", -REMIND_EVERY_S
 
     def is_due(text: str) -> bool:
-        return text != told and monotonic() - at_s >= REMIND_EVERY_S
+        return text != last_shown and monotonic() - at_s >= REMIND_EVERY_S
 
     def show(event: ChangeEvent) -> None:
-        nonlocal told, at_s
+        nonlocal last_shown, at_s
         if isinstance(event, Note):
             console.print(event.text)
         elif isinstance(event, Waiting) and event.may_last and is_due(event.missing):
-            told, at_s = event.missing, monotonic()
+            last_shown, at_s = event.missing, monotonic()
             console.print(Text(f"waiting: {event.missing}"))
 
     return show
 
 
 @contextmanager
-def noting(*, quiet: bool) -> Iterator[tuple[OnChangeEvent, list[str]]]:
+def progress_with_notes(*, quiet: bool) -> Iterator[tuple[OnChangeEvent, list[str]]]:
     """Like `progress`, but also collects the notes, for the JSON form."""
     notes: list[str] = []
     with progress(quiet=quiet) as on_event:

@@ -14,7 +14,7 @@ from ctl.plan.sentinel.check import check
 from ctl.render import machine
 from ctl.render.cluster import CONDITION_STYLES, STYLES, print_fitting
 from ctl.render.console import say, stdout
-from ctl.render.words import health, memory, plural, state_of
+from ctl.render.formatting import health, memory, plural, state_of
 from ctl.sentinels import SentinelSnapshot, SentinelView, address_of
 from ctl.snapshot import Member
 
@@ -39,8 +39,8 @@ def condition(snapshot: SentinelSnapshot) -> Condition:
 
 def summary(snapshot: SentinelSnapshot) -> Text:
     """`mymaster ok · 1 primary, 2 replicas · 3 sentinels, quorum 2 · epoch 0`."""
-    word = condition(snapshot)
-    line = Text(f"{snapshot.name} ").append(word, style=f"bold {CONDITION_STYLES[word]}")
+    label = condition(snapshot)
+    line = Text(f"{snapshot.name} ").append(label, style=f"bold {CONDITION_STYLES[label]}")
     sentinels = f"{plural(snapshot.sentinel_count, 'sentinel')}, quorum {snapshot.quorum}"
     if snapshot.silent:
         sentinels += f", {len(snapshot.silent)} not answering"
@@ -65,8 +65,8 @@ def print_status(console: Console, snapshot: SentinelSnapshot) -> None:
 def _server_row(snapshot: SentinelSnapshot, member: Member) -> list[Text]:
     view = member.view
     is_primary = member is snapshot.primary
-    word = health(member)
-    style = "yellow" if word == "ok" and member.link_state in ("down", "syncing") else STYLES[word]
+    label = health(member)
+    style = "yellow" if label == "ok" and member.link_state in ("down", "syncing") else STYLES[label]
     return [
         Text(member.name),
         Text("primary" if is_primary else "replica", style="bold" if is_primary else ""),
@@ -117,9 +117,9 @@ def document(snapshot: SentinelSnapshot) -> dict[str, machine.Json]:
 
 
 def _server(snapshot: SentinelSnapshot, member: Member) -> dict[str, machine.Json]:
-    told = {name: value for name, value in machine.member(member).items() if name not in OF_CLUSTERS}
+    fields = {name: value for name, value in machine.member(member).items() if name not in OF_CLUSTERS}
     is_primary = member is snapshot.primary
-    return told | {"role": "primary" if is_primary else "replica", "replica_of": member.line.primary_id}
+    return fields | {"role": "primary" if is_primary else "replica", "replica_of": member.line.primary_id}
 
 
 def _sentinel(view: SentinelView, state: str) -> dict[str, machine.Json]:

@@ -21,8 +21,8 @@ from ctl.plan.check import condition
 from ctl.plan.watch import Happening, Moving, Sample, lag_bytes, ops_per_s
 from ctl.render import machine
 from ctl.render.cluster import STYLES, summary
+from ctl.render.formatting import health, memory, plural, primary_of, state_of
 from ctl.render.machine import Json
-from ctl.render.words import health, memory, plural, primary_of, state_of
 from ctl.snapshot import ClusterSnapshot, Member
 from gossip.slots import SLOT_COUNT
 
@@ -77,8 +77,8 @@ def draw(
         if not job.ended
     ]
     head = head[: max(3, height // 3)]
-    room = height - len(head) - 1 - max(1, height // EVENTS_SHARE)
-    members, hidden = _chosen(now.snapshot.members, room)
+    max_rows = height - len(head) - 1 - max(1, height // EVENTS_SHARE)
+    members, hidden = _chosen(now.snapshot.members, max_rows)
     table = _table(before, now, members, letters, width)
     used = len(head) + 1 + len(members)
     rest: list[Text] = []
@@ -162,14 +162,14 @@ def _moving(now: Sample, each: Moving) -> Text:
     return line
 
 
-def _chosen(members: Sequence[Member], room: int) -> tuple[list[Member], int]:
-    """At most `room` members, in their usual order. Unhealthy ones have priority, then primaries."""
-    if len(members) <= room:
+def _chosen(members: Sequence[Member], max_rows: int) -> tuple[list[Member], int]:
+    """At most `max_rows` members, in their usual order. Unhealthy ones have priority, then primaries."""
+    if len(members) <= max_rows:
         return list(members), 0
-    room = max(1, room - 1)
+    max_rows = max(1, max_rows - 1)
     ranked = sorted(members, key=lambda member: (health(member) == "ok", not member.is_primary))
-    chosen = set(ranked[:room])
-    return [member for member in members if member in chosen], len(members) - room
+    chosen = set(ranked[:max_rows])
+    return [member for member in members if member in chosen], len(members) - max_rows
 
 
 def _table(
@@ -223,8 +223,8 @@ def _state(member: Member) -> str:
 
 
 def _style(member: Member) -> str:
-    word = health(member)
-    return "yellow" if word == "ok" and member.link_state in ("down", "syncing") else STYLES[word]
+    label = health(member)
+    return "yellow" if label == "ok" and member.link_state in ("down", "syncing") else STYLES[label]
 
 
 def _number(member: Member, field: str) -> int | None:

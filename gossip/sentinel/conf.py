@@ -16,7 +16,7 @@ from gossip.sentinel.messages import is_master_name, is_run_id
 from gossip.sentinel.model import Address, Master, Peer, Replica, Role, State
 from gossip.sentinel.settings import Globals, MasterSettings
 
-Words = Sequence[str]
+Args = Sequence[str]
 Resolve = Callable[[str], Address | None]
 """Maps a host, as written, to an address with port 0; None if it cannot be resolved."""
 
@@ -47,16 +47,16 @@ class Outside:
     is_program: Callable[[str], bool]
 
 
-def read(lines: Sequence[Words], outside: Outside, rng: Random, now_ms: int) -> tuple[State, Globals]:
+def read(lines: Sequence[Args], outside: Outside, rng: Random, now_ms: int) -> tuple[State, Globals]:
     """Raises ConfError."""
     reader = _Reader(outside, State.fresh(rng), now_ms)
     for turn in (_GLOBAL, _FIRST, None):
-        for number, words in enumerate(lines):
-            name = words[0].lower()
+        for number, args in enumerate(lines):
+            name = args[0].lower()
             if (name in _FIRST) != (turn is _FIRST) or (name in _GLOBAL) != (turn is _GLOBAL):
                 continue
             try:
-                reader.take(name, words[1:])
+                reader.take(name, args[1:])
             except Refusal as refused:
                 raise ConfError(str(refused), number) from None
     return reader.state, reader.settings
@@ -69,11 +69,11 @@ class _Reader:
         self._outside = outside
         self._now_ms = now_ms
 
-    def take(self, name: str, words: Words) -> None:
+    def take(self, name: str, args: Args) -> None:
         known = _LINES.get(name)
-        if known is None or len(words) != known[0]:
+        if known is None or len(args) != known[0]:
             raise Refusal(UNRECOGNIZED)
-        known[1](self, *words)
+        known[1](self, *args)
 
     def master(self, name: str) -> Master:
         master = self.state.masters.get(name)
@@ -184,7 +184,7 @@ def value_of(settings: Globals, name: str) -> str:
 
 
 def set_option(
-    settings: MasterSettings, option: str, values: Words, is_program: Callable[[str], bool]
+    settings: MasterSettings, option: str, values: Args, is_program: Callable[[str], bool]
 ) -> bool:
     """Applies a primary's line, or SENTINEL SET. False for an unknown option; Refusal for a bad value."""
     value = values[0]

@@ -64,9 +64,9 @@ class Sentinel:
     def _input(self, now_ms: int) -> Iterator[Context]:
         self._detector.pass_time(now_ms)
         yield self._ctx
-        self._settle()
+        self._run_due()
 
-    def _settle(self) -> None:
+    def _run_due(self) -> None:
         """Do whatever is due, until nothing is."""
         ctx = self._ctx
         while (what := ctx.timers.pop(ctx.now_ms)) is not None:
@@ -86,7 +86,7 @@ class Sentinel:
         """Time has passed."""
         self._detector.pass_time(now_ms)
         self._detector.leave_tilt()
-        self._settle()
+        self._run_due()
 
     def next_deadline_ms(self) -> int:
         """When `tick` is due at the latest."""
@@ -123,7 +123,7 @@ class Sentinel:
         if link is not None:
             self._links.answered(link, reply)
             self._detector.judge(link)
-        self._settle()
+        self._run_due()
 
     def informed(self, link_id: LinkId, report: Report | None, now_ms: int) -> None:
         """The reply to INFO; None if it was not a valid one."""
@@ -143,7 +143,7 @@ class Sentinel:
         self._detector.pass_time(now_ms)
         self._election.heard_from(hello.run_id, hello.current_epoch)
         self._discovery.hello(hello)
-        self._settle()
+        self._run_due()
 
     def asked(self, question: Question, now_ms: int) -> Answer:
         """Another sentinel asks about a primary, and perhaps for our vote."""

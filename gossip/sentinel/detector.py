@@ -22,7 +22,7 @@ from gossip.sentinel.effects import AskOther, KillScript, Level
 from gossip.sentinel.messages import Question
 from gossip.sentinel.model import NOBODY, Instance, Link, Master, Replica, Role
 
-WORD_HOLDS_PERIODS = 5
+REPORT_VALID_PERIODS = 5
 _FIRST_ASK_MS = 30
 _NEVER_MS = 1 << 62
 
@@ -108,7 +108,7 @@ class Detector:
     def weigh(self, master: Master) -> None:
         """Count the sentinels that report the primary down, and update ODOWN."""
         ctx = self._ctx
-        holds_ms = WORD_HOLDS_PERIODS * ctx.state.periods.ask_period
+        holds_ms = REPORT_VALID_PERIODS * ctx.state.periods.ask_period
         agree = 0
         if master.is_down:
             agree = 1 + sum(

@@ -19,7 +19,7 @@ CONNECT_MS = 2_000
 _PINGS_IN_DOWN_AFTER = 16
 _PING_PERIOD_MIN_MS = 100
 _SELDOM = 5
-_TOGETHER = ((300, 100), (100, 20))
+_TIMER_ROUNDING = ((300, 100), (100, 20))
 """Pairs (ahead, step) in ms: a deadline further ahead is rounded up to the step, so links share wake-ups."""
 _BUSY_INFO_MS = 1_000
 _OFFSETS_INFO_MS = 250
@@ -53,7 +53,7 @@ class Links:
         if not link.to_sentinel:
             due_ms.append(self._ask_info(link))
         next_ms = max(min(due_ms), ctx.now_ms + 1)
-        for ahead_ms, step_ms in _TOGETHER:
+        for ahead_ms, step_ms in _TIMER_ROUNDING:
             if next_ms - ctx.now_ms > ahead_ms:
                 next_ms += -next_ms % step_ms
                 break
@@ -150,9 +150,14 @@ class Links:
         for user in link.users:
             master = self._master(user)
             at = master.address
-            told = Address(ctx.shown(at), at.port)
+            announced = Address(ctx.shown(at), at.port)
             hello = Hello(
-                ourselves, ctx.state.run_id, ctx.state.current_epoch, master.name, told, master.config_epoch
+                ourselves,
+                ctx.state.run_id,
+                ctx.state.current_epoch,
+                master.name,
+                announced,
+                master.config_epoch,
             )
             ctx.network.append(PublishHello(link.id, hello))
 

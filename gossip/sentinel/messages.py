@@ -41,11 +41,11 @@ class Hello:
     @classmethod
     def parse(cls, text: str) -> Hello | None:
         """None if the text is not a valid hello: anybody may publish on the channel."""
-        words = text.split(",")
-        if len(words) != _FIELDS:
+        fields = text.split(",")
+        if len(fields) != _FIELDS:
             return None
-        ip, port, run_id, current_epoch, name, master_ip, master_port, config_epoch = words
-        numbers = [_number(word) for word in (port, master_port, current_epoch, config_epoch)]
+        ip, port, run_id, current_epoch, name, master_ip, master_port, config_epoch = fields
+        numbers = [_number(field) for field in (port, master_port, current_epoch, config_epoch)]
         if None in numbers or not is_run_id(run_id) or not is_master_name(name) or not ip:
             return None
         at, master_at, current, config = (number or 0 for number in numbers)

@@ -170,7 +170,7 @@ class Network:
     # --- connections ---------------------------------------------------------------------------------------
 
     def connect(self, process: Process, link: int, address: Address) -> End:
-        """Start to connect; the process is told how it went."""
+        """Start to connect; the process is notified of the result."""
         end = End(process, link=link)
         self._ends[end] = None
         self._agenda.after(self._delay_ms(), partial(self._syn, end, address, 1))
@@ -186,7 +186,7 @@ class Network:
         self._carry(end, peer, partial(self._arrive, end, peer, frame))
 
     def close(self, end: End) -> None:
-        """Close one end; what was sent before still arrives, then the peer is told."""
+        """Close one end; what was sent before still arrives, then the peer is notified."""
         peer = end.peer
         self._forget(end)
         if peer is not None:
@@ -216,9 +216,9 @@ class Network:
         self._carry(peer, end, partial(self._opened, end))
 
     def _fail(self, end: End, *, refused: bool) -> None:
-        end.process.deliver(partial(self._tell_failed, end, refused=refused))
+        end.process.deliver(partial(self._notify_failed, end, refused=refused))
 
-    def _tell_failed(self, end: End, *, refused: bool) -> None:
+    def _notify_failed(self, end: End, *, refused: bool) -> None:
         # The process may have given up on the connection while it was stopped.
         if end.phase is not Phase.CLOSED:
             self._forget(end)
@@ -228,9 +228,9 @@ class Network:
         end.process.link_accepted(end, peer_ip)
 
     def _opened(self, end: End) -> None:
-        end.process.deliver(partial(self._tell_opened, end))
+        end.process.deliver(partial(self._notify_opened, end))
 
-    def _tell_opened(self, end: End) -> None:
+    def _notify_opened(self, end: End) -> None:
         if end.phase is Phase.CONNECTING:
             end.phase = Phase.OPEN
             end.process.link_opened(end)
@@ -241,9 +241,9 @@ class Network:
             if sender.phase is not Phase.CLOSED:
                 self._carry(receiver, sender, partial(self._closed_by_peer, sender))
         else:
-            receiver.process.deliver(partial(self._tell_received, receiver, frame))
+            receiver.process.deliver(partial(self._notify_received, receiver, frame))
 
-    def _tell_received(self, receiver: End, frame: bytes) -> None:
+    def _notify_received(self, receiver: End, frame: bytes) -> None:
         if receiver.phase is Phase.OPEN:
             receiver.process.received(receiver, frame)
 
@@ -251,9 +251,9 @@ class Network:
         if end.phase is Phase.CONNECTING:
             self._fail(end, refused=True)
         else:
-            end.process.deliver(partial(self._tell_closed, end))
+            end.process.deliver(partial(self._notify_closed, end))
 
-    def _tell_closed(self, end: End) -> None:
+    def _notify_closed(self, end: End) -> None:
         if end.phase is Phase.OPEN:
             self._forget(end)
             end.process.link_closed(end)

@@ -103,15 +103,15 @@ class Scenario:
             "delay": self._delay,
         }
         self._actions: dict[str, Callable[[list[str]], None]] = {
-            "advance": lambda words: self.cluster.advance(_ms(words[0])),
-            "crash": lambda words: _each(self.cluster.crash, words),
-            "power-off": lambda words: _each(self.cluster.power_off, words),
-            "start": lambda words: _each(self.cluster.start, words),
+            "advance": lambda args: self.cluster.advance(_ms(args[0])),
+            "crash": lambda args: _each(self.cluster.crash, args),
+            "power-off": lambda args: _each(self.cluster.power_off, args),
+            "start": lambda args: _each(self.cluster.start, args),
             "move": self._move,
             "rotate": self._rotate,
-            "copy": lambda words: _each(self.cluster.copy, words),
-            "pause": lambda words: self.cluster.pause(int(words[0]), _ms(words[1]) if words[1:] else None),
-            "resume": lambda words: self.cluster.resume(int(words[0])),
+            "copy": lambda args: _each(self.cluster.copy, args),
+            "pause": lambda args: self.cluster.pause(int(args[0]), _ms(args[1]) if args[1:] else None),
+            "resume": lambda args: self.cluster.resume(int(args[0])),
             "partition": self._partition,
             "heal": lambda _: self.cluster.heal(),
             "meet": self._meet,
@@ -163,18 +163,18 @@ class Scenario:
 
     # --- preparations --------------------------------------------------------------------------------------
 
-    def _nodes(self, words: list[str]) -> None:
-        self._node_count = int(words[0])
-        self._fresh = words[1:] == ["fresh"]
+    def _nodes(self, args: list[str]) -> None:
+        self._node_count = int(args[0])
+        self._fresh = args[1:] == ["fresh"]
 
-    def _set_replicas(self, words: list[str]) -> None:
-        self._replicas = int(words[0])
+    def _set_replicas(self, args: list[str]) -> None:
+        self._replicas = int(args[0])
 
-    def _set_seed(self, words: list[str]) -> None:
-        self._seed = int(words[0])
+    def _set_seed(self, args: list[str]) -> None:
+        self._seed = int(args[0])
 
-    def _set(self, words: list[str]) -> None:
-        name, text = words
+    def _set(self, args: list[str]) -> None:
+        name, text = args
         if name not in {one.name for one in fields(Settings)}:
             raise ScenarioError(f"no setting {name}")
         old = getattr(self._settings, name)
@@ -183,87 +183,87 @@ class Scenario:
         }
         self._settings = replace(self._settings, **change)
 
-    def _delay(self, words: list[str]) -> None:
-        low, _, high = words[0].rpartition("..")
+    def _delay(self, args: list[str]) -> None:
+        low, _, high = args[0].rpartition("..")
         self._weather = Weather((_ms(low + "ms" if low else high), _ms(high)))
 
     # --- actions -------------------------------------------------------------------------------------------
 
-    def _move(self, words: list[str]) -> None:
-        self.cluster.move({number: f"10.9.0.{number}" for number in _numbers(words[0])})
+    def _move(self, args: list[str]) -> None:
+        self.cluster.move({number: f"10.9.0.{number}" for number in _numbers(args[0])})
 
-    def _rotate(self, words: list[str]) -> None:
-        numbers = _numbers(words[0])
+    def _rotate(self, args: list[str]) -> None:
+        numbers = _numbers(args[0])
         ips = [self.cluster[number].ip for number in numbers]
         self.cluster.move(dict(zip(numbers, ips[1:] + ips[:1], strict=True)))
 
-    def _partition(self, words: list[str]) -> None:
-        groups = "".join(words).split("|")
+    def _partition(self, args: list[str]) -> None:
+        groups = "".join(args).split("|")
         self.cluster.partition([_numbers(group) for group in groups])
 
-    def _meet(self, words: list[str]) -> None:
-        peer = self.cluster[int(words[1])]
-        self.cluster.act(int(words[0]), lambda core, now_ms: core.meet(peer.ip, PORT, BUS_PORT, now_ms))
+    def _meet(self, args: list[str]) -> None:
+        peer = self.cluster[int(args[1])]
+        self.cluster.act(int(args[0]), lambda core, now_ms: core.meet(peer.ip, PORT, BUS_PORT, now_ms))
 
-    def _forget(self, words: list[str]) -> None:
-        name = self._name(words[1])
-        self.cluster.act(int(words[0]), lambda core, now_ms: core.forget(name, now_ms))
+    def _forget(self, args: list[str]) -> None:
+        name = self._name(args[1])
+        self.cluster.act(int(args[0]), lambda core, now_ms: core.forget(name, now_ms))
 
-    def _slots(self, words: list[str]) -> None:
-        first, _, last = words[1].partition("-")
+    def _slots(self, args: list[str]) -> None:
+        first, _, last = args[1].partition("-")
         slots = SlotSet.from_ranges([(int(first), int(last or first))])
-        self.cluster.act(int(words[0]), lambda core, now_ms: core.add_slots(slots, now_ms))
+        self.cluster.act(int(args[0]), lambda core, now_ms: core.add_slots(slots, now_ms))
 
-    def _replicate(self, words: list[str]) -> None:
-        name = self._name(words[1])
-        self.cluster.act(int(words[0]), lambda core, now_ms: core.replicate(name, now_ms))
+    def _replicate(self, args: list[str]) -> None:
+        name = self._name(args[1])
+        self.cluster.act(int(args[0]), lambda core, now_ms: core.replicate(name, now_ms))
 
-    def _failover(self, words: list[str]) -> None:
-        mode = FailoverMode[words[1].upper()] if words[1:] else FailoverMode.NORMAL
-        self.cluster.act(int(words[0]), lambda core, now_ms: core.failover(mode, now_ms))
+    def _failover(self, args: list[str]) -> None:
+        mode = FailoverMode[args[1].upper()] if args[1:] else FailoverMode.NORMAL
+        self.cluster.act(int(args[0]), lambda core, now_ms: core.failover(mode, now_ms))
 
     def _watch(self, _: list[str]) -> None:
         self._watched_from = len(self.cluster.trace)
 
     # --- expectations --------------------------------------------------------------------------------------
 
-    def _expect(self, words: list[str]) -> None:
-        difference = self._facts[words[0]](words[1:])
-        assert difference is None, f"expected {' '.join(words)}, but {difference}"
+    def _expect(self, args: list[str]) -> None:
+        difference = self._facts[args[0]](args[1:])
+        assert difference is None, f"expected {' '.join(args)}, but {difference}"
 
-    def _within(self, words: list[str]) -> None:
-        if words[1] != "expect":
+    def _within(self, args: list[str]) -> None:
+        if args[1] != "expect":
             raise ScenarioError("`within` waits for what is expected")
-        fact, rest = self._facts[words[2]], words[3:]
-        self.cluster.advance_until(lambda: fact(rest) is None, _ms(words[0]), WAIT_STEP_MS)
-        self._expect(words[2:])
+        fact, rest = self._facts[args[2]], args[3:]
+        self.cluster.advance_until(lambda: fact(rest) is None, _ms(args[0]), WAIT_STEP_MS)
+        self._expect(args[2:])
 
-    def _role(self, words: list[str]) -> str | None:
-        role = "primary" if self._core(words[0]).state.me.is_primary else "replica"
-        return None if role == words[1] else f"it is a {role}"
+    def _role(self, args: list[str]) -> str | None:
+        role = "primary" if self._core(args[0]).state.me.is_primary else "replica"
+        return None if role == args[1] else f"it is a {role}"
 
-    def _replica(self, words: list[str]) -> str | None:
-        primary = self._core(words[0]).state.me.primary
+    def _replica(self, args: list[str]) -> str | None:
+        primary = self._core(args[0]).state.me.primary
         followed = self.cluster.number_of(primary.node_id) if primary else "nobody"
-        return None if followed == words[1] else f"it follows {followed}"
+        return None if followed == args[1] else f"it follows {followed}"
 
-    def _state(self, words: list[str]) -> str | None:
-        expected_ok = {"ok": True, "fail": False}[words[-1]]
-        cores = self.cluster.cores() if len(words) == 1 else [self._core(words[0])]
+    def _state(self, args: list[str]) -> str | None:
+        expected_ok = {"ok": True, "fail": False}[args[-1]]
+        cores = self.cluster.cores() if len(args) == 1 else [self._core(args[0])]
         others = [self.cluster.number_of(core.state.me.node_id) for core in cores if core.ok != expected_ok]
         return f"not on {', '.join(others)}" if others else None
 
-    def _sees(self, words: list[str]) -> str | None:
-        member = self._core(words[0]).state.members.get(self._name(words[1]))
+    def _sees(self, args: list[str]) -> str | None:
+        member = self._core(args[0]).state.members.get(self._name(args[1]))
         health = _health(member)
-        return None if health == words[2] else f"it sees {health}"
+        return None if health == args[2] else f"it sees {health}"
 
-    def _owner(self, words: list[str]) -> str | None:
-        slot = int(words[0])
+    def _owner(self, args: list[str]) -> str | None:
+        slot = int(args[0])
         for core in self.cluster.cores():
             owner = core.state.owner(slot)
             number = self.cluster.number_of(owner.node_id) if owner else "nobody"
-            if number != words[1]:
+            if number != args[1]:
                 return f"{self.cluster.number_of(core.state.me.node_id)} says {number}"
         return None
 
@@ -288,8 +288,8 @@ def _ms(text: str) -> int:
     raise ScenarioError(f"{text!r} is not a length of time")
 
 
-def _each(step: Callable[[int], None], words: list[str]) -> None:
-    for number in _numbers(words[0]):
+def _each(step: Callable[[int], None], args: list[str]) -> None:
+    for number in _numbers(args[0]):
         step(number)
 
 

@@ -13,7 +13,7 @@ SETTLE_MS = 180_000
 _LOOK_MS = 500
 _CALM_DOWN_AFTER_MS = 5_000
 _CALM_MS = 40_000
-_NOTED_LINES = 80
+_TRACE_LINES = 80
 
 
 def play(seed: int, chaos_ms: int = 20_000) -> Site:
@@ -35,7 +35,7 @@ def play(seed: int, chaos_ms: int = 20_000) -> Site:
         Chaos(site, rng, down_after_ms).run(chaos_ms)
         settle(site)
     except Exception as error:
-        error.add_note("\n".join(list(site.trace)[-_NOTED_LINES:]))
+        error.add_note("\n".join(list(site.trace)[-_TRACE_LINES:]))
         error.add_note(f"seed {seed}: again with gossip.testing.sentinel_chaos.play({seed}, {chaos_ms})")
         raise
     return site

@@ -209,7 +209,7 @@ class Site:
         if connection.target.life == connection.ends[1]:
             connection.target.do(action)
 
-    def _tell(self, connection: Connection, happened: Callable[[Sentinel, int], None]) -> None:
+    def _notify(self, connection: Connection, happened: Callable[[Sentinel, int], None]) -> None:
         """Delivers a reply or an event to the sentinel."""
 
         def deliver() -> None:
@@ -222,7 +222,7 @@ class Site:
     def _break(self, connection: Connection) -> None:
         """The connection ends; a sentinel that is cut off does not notice."""
         if self.reach(connection.sentinel, connection.target):
-            self._tell(connection, lambda core, now_ms: core.closed(connection.link, now_ms))
+            self._notify(connection, lambda core, now_ms: core.closed(connection.link, now_ms))
 
     def _input(self, sentinel: Watcher, happened: Callable[[Sentinel, int], None]) -> None:
         happened(sentinel.core, self.agenda.now_ms)
@@ -282,16 +282,16 @@ class Site:
         connection = Connection(sentinel, effect.link, target)
         sentinel.connections[effect.link] = connection
         if not target.life:
-            self._tell(connection, lambda core, now_ms: core.failed(effect.link, now_ms, refused=True))
+            self._notify(connection, lambda core, now_ms: core.failed(effect.link, now_ms, refused=True))
         else:  # the kernel also accepts for a paused process; a cut-off one never answers
-            self._tell(connection, lambda core, now_ms: core.opened(effect.link, now_ms))
+            self._notify(connection, lambda core, now_ms: core.opened(effect.link, now_ms))
 
     # What servers and sentinels answer
 
     def _serve(self, connection: Connection, effect: effects.Network) -> None:
         target, link = connection.target, connection.link
         if isinstance(effect, effects.SendPing):
-            self._tell(connection, lambda core, now_ms: core.answered(link, "PONG", now_ms))
+            self._notify(connection, lambda core, now_ms: core.answered(link, "PONG", now_ms))
         elif isinstance(target, Server):
             self._serve_as_server(connection, target, effect)
         elif isinstance(target, Watcher):
@@ -306,7 +306,7 @@ class Site:
             question = effect.question
             answer = target.core.asked(question, now_ms)
             self._carry_out(target)
-            self._tell(
+            self._notify(
                 connection,
                 lambda core, now_ms: core.heard_answer(link, effect.master, question, answer, now_ms),
             )
@@ -315,13 +315,13 @@ class Site:
         link = connection.link
         if isinstance(effect, effects.AskInfo):
             report = self._report(server)
-            self._tell(connection, lambda core, now_ms: core.informed(link, report, now_ms))
+            self._notify(connection, lambda core, now_ms: core.informed(link, report, now_ms))
         elif isinstance(effect, effects.PublishHello):
             hello = _signed(effect.hello, connection.sentinel)
             for other in self.sentinels:
                 for listening in other.connections.values():
                     if listening.target is server and listening.is_whole:
-                        self._tell(listening, lambda core, now_ms: core.hello(hello, now_ms))
+                        self._notify(listening, lambda core, now_ms: core.hello(hello, now_ms))
         elif isinstance(effect, effects.Follow):
             self._follow(server, effect.address, connection.sentinel.number)
             self._throw_out(server, connection)
@@ -362,16 +362,16 @@ class Site:
         assert isinstance(replica, Server)
         is_replica = replica.follows == server.address and replica.life and server.follows is None
         refusal = "" if is_replica else "ERR FAILOVER target HOST and PORT is not a replica."
-        self._tell(connection, lambda core, now_ms: core.handed_over(link, refusal, now_ms))
+        self._notify(connection, lambda core, now_ms: core.handed_over(link, refusal, now_ms))
 
-        def change_places() -> None:
+        def swap_roles() -> None:
             if server.life and replica.life and not replica.paused and self.reach(server, replica):
                 replica.offset = server.offset
                 self._follow(replica, None, 0)
                 self._follow(server, replica.address, 0)
 
         if is_replica:
-            self.agenda.after(20, lambda: server.do(change_places))
+            self.agenda.after(20, lambda: server.do(swap_roles))
 
     # Replication
 

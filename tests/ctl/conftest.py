@@ -15,7 +15,7 @@ from gossip.slots import SlotSet
 
 @dataclass
 class NodeSpec:
-    """One node of a built cluster; `slots` in the words of CLUSTER NODES, `primary` a name."""
+    """One node of a built cluster; `slots` in the syntax of CLUSTER NODES, `primary` a name."""
 
     name: str
     host: str = "10.0.0.1"
@@ -31,7 +31,7 @@ def node_id(name: str) -> str:
 
 
 def slot_set(text: str) -> SlotSet:
-    pairs = (word.partition("-") for word in text.split())
+    pairs = (part.partition("-") for part in text.split())
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 

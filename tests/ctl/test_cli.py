@@ -82,7 +82,7 @@ def test_a_bad_address_is_a_usage_error(address: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("args", "said"),
     [
         (["clustr"], "No such command 'clustr'"),
         (["--jsn"], "No such option '--jsn'"),
@@ -94,8 +94,8 @@ def test_a_bad_address_is_a_usage_error(address: str) -> None:
         (["cluster", "check", "--fail-on", "x"], "--fail-on: 'x' is not one of 'warning', 'error'"),
     ],
 )
-def test_mistyped_arguments_are_told_in_one_line_with_a_hint(words: list[str], said: str) -> None:
-    result = ctl(*words)
+def test_mistyped_arguments_are_told_in_one_line_with_a_hint(args: list[str], said: str) -> None:
+    result = ctl(*args)
     assert (result.exit_code, result.stdout) == (2, "")
     line, hint = result.stderr.splitlines()
     assert line.startswith(f"ctl: {said}")
@@ -103,15 +103,15 @@ def test_mistyped_arguments_are_told_in_one_line_with_a_hint(words: list[str], s
 
 
 @pytest.mark.parametrize(
-    ("words", "typed"),
+    ("args", "typed"),
     [
         (["cluster", "failover"], "For example: `ctl cluster failover 7003`."),
         (["sentinel", "remove"], "For example: `ctl sentinel remove 6381`."),
         (["cluster", "--addr", "7000", "status"], "Options follow the verb: `cli cluster VERB --addr …`."),
     ],
 )
-def test_the_hint_says_what_to_type(words: list[str], typed: str) -> None:
-    assert ctl(*words).stderr.splitlines()[1].strip().startswith(typed)
+def test_the_hint_says_what_to_type(args: list[str], typed: str) -> None:
+    assert ctl(*args).stderr.splitlines()[1].strip().startswith(typed)
 
 
 def test_mistyped_arguments_as_json() -> None:
@@ -150,7 +150,7 @@ def test_nodes_that_others_can_reach_need_a_password_or_a_decision() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "meant"),
+    ("args", "meant"),
     [
         (["status"], "`ctl cluster status`"),
         (["clustr"], "`ctl cluster`"),
@@ -162,13 +162,13 @@ def test_nodes_that_others_can_reach_need_a_password_or_a_decision() -> None:
         (["sentinel", "remove-node"], "`ctl sentinel remove`"),
     ],
 )
-def test_what_a_mistyped_command_may_have_meant(words: list[str], meant: str) -> None:
-    result = CliRunner().invoke(cli, words, prog_name="ctl")
+def test_what_a_mistyped_command_may_have_meant(args: list[str], meant: str) -> None:
+    result = CliRunner().invoke(cli, args, prog_name="ctl")
     assert f"Did you mean {meant}?" in result.stderr
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("args", "hint"),
     [
         (["status", "--port", "7000"], "Did you mean --addr PORT?"),
         (["status", "-p", "7000"], "Did you mean --addr PORT?"),
@@ -178,11 +178,11 @@ def test_what_a_mistyped_command_may_have_meant(words: list[str], meant: str) ->
         (["status", "--frobnicate"], "`ctl cluster status --help` shows"),
     ],
 )
-def test_what_a_mistyped_option_may_have_meant(words: list[str], hint: str) -> None:
-    said, told = CliRunner().invoke(cli, ["cluster", *words], prog_name="ctl").stderr.splitlines()
+def test_what_a_mistyped_option_may_have_meant(args: list[str], hint: str) -> None:
+    said, hint_line = CliRunner().invoke(cli, ["cluster", *args], prog_name="ctl").stderr.splitlines()
     assert said.startswith("ctl: No such option")
     assert "--cert" not in said
-    assert told.strip().startswith(hint)
+    assert hint_line.strip().startswith(hint)
 
 
 def test_every_other_name_means_a_verb() -> None:
@@ -195,18 +195,22 @@ def test_version() -> None:
     assert set(json.loads(ctl("version", "--json").output)) == {"version", "python"}
 
 
-def complete(words: str) -> list[str]:
+def complete(command_line: str) -> list[str]:
     """What a shell is offered for the last word."""
     program = (
         "import sys; from ctl.cli import cli\n"
         "try: cli(prog_name='ctl')\n"
         "finally: print(sorted({'trio', 'rich', 'hiredis'} & set(sys.modules)), file=sys.stderr)"
     )
-    env = {"COMP_WORDS": words, "COMP_CWORD": str(words.count(" ")), "_CTL_COMPLETE": "bash_complete"}
+    env = {
+        "COMP_WORDS": command_line,
+        "COMP_CWORD": str(command_line.count(" ")),
+        "_CTL_COMPLETE": "bash_complete",
+    }
     done = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True, env=env
     )
-    assert "-" in words or done.stderr.strip() == "[]", "it has to be quick"
+    assert "-" in command_line or done.stderr.strip() == "[]", "it has to be quick"
     return [line.partition(",")[2] for line in done.stdout.splitlines()]
 
 

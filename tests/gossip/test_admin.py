@@ -196,7 +196,7 @@ def test_what_follows_is_done_for_many_slots_at_a_time(cluster: InstantCluster) 
     slots = list(a.me.slots)[:100]
     _take(cluster, b, a, slots[0])
     cluster.run(CONCLUDE_LATEST_MS)
-    first, told = len(b.batches), len(b.sent(Ping))
+    first, pings_before = len(b.batches), len(b.sent(Ping))
     for slot in slots[1:]:
         _take(cluster, b, a, slot)
         cluster.run(5)
@@ -205,7 +205,7 @@ def test_what_follows_is_done_for_many_slots_at_a_time(cluster: InstantCluster) 
     spans = 5 * len(slots) // CONCLUDE_LATEST_MS + 2
     assert effects.count(RoutesChanged()) <= spans
     assert not [effect for effect in effects if isinstance(effect, Persist)]
-    pongs = [ping for ping in b.sent(Ping)[told:] if ping.type is MessageType.PONG]
+    pongs = [ping for ping in b.sent(Ping)[pings_before:] if ping.type is MessageType.PONG]
     assert len(pongs) <= 2 * spans + 4, "two peers, and answers to their own heartbeats"
     assert not {*slots} & {*a.me.slots}
     assert {*slots} <= {*c.sees(b).slots}

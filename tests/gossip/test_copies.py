@@ -1,4 +1,4 @@
-"""Copies of nodes must not take the place of the originals, and nodes that move must find theirs."""
+"""Copies of nodes must not replace the originals, and nodes that move must be accepted."""
 
 from __future__ import annotations
 
@@ -260,7 +260,7 @@ def test_a_copy_that_announces_the_same_address_is_refused_too(cluster: InstantC
 
 @pytest.mark.parametrize("port", [7001, 7099])
 def test_without_a_run_another_port_is_another_process(cluster: InstantCluster, port: int) -> None:
-    """redis-server and Valkey tell no run."""
+    """redis-server and Valkey report no run id."""
     original, other, *_ = cluster.cluster(3, 1)
     link = other.core.accepted("10.0.0.9", "127.0.0.1", cluster.now_ms)
     header = original.header()._replace(run=0, port=port, bus_port=port + 10_000)

@@ -101,7 +101,7 @@ def test_pfail_of_one_is_no_fail(cluster: InstantCluster) -> None:
 
 
 def test_the_majority_makes_it_fail(cluster: InstantCluster) -> None:
-    """Reports from the majority of primaries turn PFAIL into FAIL, and a FAIL message tells everyone."""
+    """Reports from the majority of primaries turn PFAIL into FAIL, and a FAIL message spreads it."""
     a, b, c, replica = cluster.cluster(3, 1)[:4]
     cluster.freeze(c)
     cluster.until(lambda: all(node.sees(c).failed for node in (a, b, replica)), 3_000)
@@ -232,20 +232,20 @@ def test_all_suspects_are_in_every_heartbeat(cluster: InstantCluster) -> None:
     count = len(a.sent(Ping))
     cluster.run(1_000)
     for ping in a.sent(Ping)[count:]:
-        told = {entry.node for entry in ping.gossip if entry.flags & NodeFlag.PFAIL}
-        assert told == {e.id, f.id}
+        suspects = {entry.node for entry in ping.gossip if entry.flags & NodeFlag.PFAIL}
+        assert suspects == {e.id, f.id}
 
 
 def test_a_pong_told_by_others_saves_a_ping(cluster: InstantCluster) -> None:
     """A fresher PONG time in gossip about a member that is well counts as ours."""
     a, b, c = cluster.cluster(3)
     cluster.run(1_000)
-    told_s = cluster.now_ms // 1000
+    reported_s = cluster.now_ms // 1000
     cluster.until(lambda: a.sees(c).ping_sent_ms == 0, 1_000)
     a.sees(c).pong_received_ms = cluster.now_ms - 5_000
-    entry = report(b, c, 0).gossip[0]._replace(pong_received_s=told_s)
+    entry = report(b, c, 0).gossip[0]._replace(pong_received_s=reported_s)
     cluster.say(b, a, Ping(b.header(), MessageType.PONG, (entry,)))
-    assert a.sees(c).pong_received_ms == told_s * 1000
+    assert a.sees(c).pong_received_ms == reported_s * 1000
 
 
 def test_a_time_in_the_future_is_not_believed(cluster: InstantCluster) -> None:

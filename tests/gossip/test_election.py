@@ -19,10 +19,10 @@ from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
 
 def fail(cluster: InstantCluster, about: Resident, *believers: Resident) -> None:
-    """A node dies, and some others hear that it has failed, by the word of one of them to the next."""
+    """A node dies, and some others hear that it has failed, each from the one before."""
     cluster.kill(about)
-    for teller, believer in zip(believers[1:] + believers[:1], believers, strict=True):
-        cluster.say(teller, believer, Fail(teller.header(), about.id))
+    for reporter, believer in zip(believers[1:] + believers[:1], believers, strict=True):
+        cluster.say(reporter, believer, Fail(reporter.header(), about.id))
 
 
 def ask(
@@ -262,7 +262,7 @@ def failed_with_two_replicas(cluster: InstantCluster, offsets: tuple[int, int]) 
 
 
 def test_the_replica_with_the_most_data_is_elected(cluster: InstantCluster) -> None:
-    """The best-ranked replica asks at once, although what gossip told of offsets was old."""
+    """The best-ranked replica asks at once, although the offsets from gossip were stale."""
     behind, ahead = failed_with_two_replicas(cluster, (500, 900))
     assert ahead.me.is_primary
     assert behind.me.is_replica
@@ -325,7 +325,7 @@ def test_old_data_is_not_put_up_for_election(
 
 
 def test_no_failover_means_no_candidate(cluster: InstantCluster) -> None:
-    """cluster-replica-no-failover; the flag is told, so that siblings do not count with it."""
+    """cluster-replica-no-failover; the flag is announced, so that siblings do not count on it."""
     a, b, _, replica = cluster.cluster(3, 1, SETTINGS.replace(replica_no_failover=True))[:4]
     cluster.kill(a)
     cluster.run(5_000)
@@ -354,12 +354,12 @@ def test_who_knows_that_writes_are_missing_does_not_stand(
 def test_a_sibling_that_has_all_takes_over_in_its_place(cluster: InstantCluster) -> None:
     """Where writes are confirmed too: what it says of itself still holds, and lets the other stand."""
     settings = SETTINGS.replace(allow_replica_migration=False, must_acknowledge=1)
-    a, _, _, stuck, whole = cluster.cluster(3, 2, settings)[:5]
+    a, _, _, stuck, complete = cluster.cluster(3, 2, settings)[:5]
     cluster.run(2_000)
-    stuck.host.processed, whole.host.processed = 500, 900
+    stuck.host.processed, complete.host.processed = 500, 900
     stuck.host.link = StreamState.STUCK
     cluster.kill(a)
-    cluster.until(lambda: whole.me.is_primary, 3_000)
+    cluster.until(lambda: complete.me.is_primary, 3_000)
     assert stuck.sent(AuthRequest) == []
 
 

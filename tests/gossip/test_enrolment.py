@@ -1,4 +1,4 @@
-"""A replica's word counts once a majority knows whose it is, and who does not know it is not elected."""
+"""A replica's acks count once a majority knows its primary; a sibling unaware of it is not elected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What extensions tell, and to whom they are sent (frames of Redis 7.0 know only the host name)."""
+"""What extensions carry, and to whom they are sent (frames of Redis 7.0 know only the host name)."""
 
 from __future__ import annotations
 
@@ -72,14 +72,16 @@ OF_VALKEY_9 = OF_VALKEY_8 | {"client_port", "client_tls_port", "availability_zon
 
 
 @pytest.mark.parametrize(
-    ("flags", "told"),
+    ("flags", "expected"),
     [
         pytest.param(ROLE, OF_REDIS, id="redis 8"),
         pytest.param(ROLE | 2048, OF_VALKEY_8, id="valkey 8.0"),
         pytest.param(ROLE | 1024 | 2048 | 4096, OF_VALKEY_9, id="valkey 9"),
     ],
 )
-def test_each_is_sent_only_what_it_understands(cluster: InstantCluster, flags: int, told: set[str]) -> None:
+def test_each_is_sent_only_what_it_understands(
+    cluster: InstantCluster, flags: int, expected: set[str]
+) -> None:
     """Redis 8 would take an address for clients for its secret, and log in at others with it."""
     named = FOR_CLIENTS.replace(announce_hostname="one.example.com", announce_human_nodename="Uno")
     a, b = cluster.add(named), cluster.add()
@@ -87,7 +89,7 @@ def test_each_is_sent_only_what_it_understands(cluster: InstantCluster, flags: i
     cluster.run(2_000)
     cluster.say(b, a, Ping(b.header()._replace(flags=flags), MessageType.PING))
     answer = [ping for ping in a.sent(Ping) if ping.type is MessageType.PONG][-1]
-    assert {name for name, value in answer.extensions._asdict().items() if value} == told
+    assert {name for name, value in answer.extensions._asdict().items() if value} == expected
 
 
 def test_who_answers_at_an_old_address_may_be_another_program(cluster: InstantCluster) -> None:

@@ -42,9 +42,9 @@ def test_the_promotion_is_on_disk_before_it_is_told(cluster: InstantCluster) -> 
     order = [kinds.index(kind) for kind in (BecomePrimary, RoutesChanged, Persist, Send)]
     assert order == sorted(order)
     assert Persist(fsync=True) in batch
-    told = [e.message for e in batch if isinstance(e, Send) and isinstance(e.message, Ping)]
-    assert {ping.type for ping in told} == {MessageType.PONG}
-    assert len(told) == 4
+    pings = [e.message for e in batch if isinstance(e, Send) and isinstance(e.message, Ping)]
+    assert {ping.type for ping in pings} == {MessageType.PONG}
+    assert len(pings) == 4
 
 
 def test_the_other_replicas_follow_the_winner(cluster: InstantCluster) -> None:

@@ -10,7 +10,7 @@ from gossip.testing.instant import SETTINGS, InstantCluster
 
 
 def test_a_forgotten_node_is_forgotten_everywhere(cluster: InstantCluster) -> None:
-    """The node is removed and its id black-listed; heartbeats tell the others (since 7.2)."""
+    """The node is removed and its id black-listed; heartbeats propagate that (since 7.2)."""
     a, b, c, d = [cluster.add() for _ in range(4)]
     cluster.join(a, b, c, d)
     cluster.order(a, a.core.forget, d.id)
@@ -56,7 +56,7 @@ def test_forget_has_limits(cluster: InstantCluster) -> None:
 
 
 def test_forgetting_twice_is_fine(cluster: InstantCluster) -> None:
-    """Already forgotten, maybe by another node's word: we pretend it succeeded."""
+    """Already forgotten, maybe through another node's gossip: we pretend it succeeded."""
     a, b = cluster.add(), cluster.add()
     cluster.join(a, b)
     cluster.order(a, a.core.forget, b.id)

@@ -13,7 +13,7 @@ def take(cluster: InstantCluster, node: Resident) -> None:
     cluster.order(node, node.core.take_slots, SLOTS, 0)
 
 
-def settled(cluster: InstantCluster, node: Resident) -> list[bool]:
+def confirmed(cluster: InstantCluster, node: Resident) -> list[bool]:
     """Asks a majority; the list has an entry once it has answered."""
     answers: list[bool] = []
     node.core.ask_majority(lambda: answers.append(True), cluster.now_ms)
@@ -74,7 +74,7 @@ def test_a_source_keeps_its_stamp_until_it_knows_what_became_of_a_grant(cluster:
 
 
 def test_a_source_that_comes_back_learns_who_has_its_slots(cluster: InstantCluster) -> None:
-    """It was killed right after the target took over: an UPDATE or a claim tells it before it serves."""
+    """It was killed right after the target took over: an UPDATE or a claim informs it before it serves."""
     a, b, _ = cluster.cluster(3)
     cluster.cut((a, b))
     take(cluster, b)
@@ -89,7 +89,7 @@ def test_a_source_that_comes_back_learns_who_has_its_slots(cluster: InstantClust
 def test_a_majority_answers_when_there_is_one(cluster: InstantCluster) -> None:
     _, b, _ = cluster.cluster(3)
     take(cluster, b)
-    answers = settled(cluster, b)
+    answers = confirmed(cluster, b)
     assert answers == []
     cluster.until(lambda: bool(answers), 1_000)
     cluster.run(1_000)
@@ -100,7 +100,7 @@ def test_alone_behind_a_partition_nobody_answers(cluster: InstantCluster) -> Non
     _, b, _ = cluster.cluster(3)
     cluster.isolate(b)
     take(cluster, b)
-    answers = settled(cluster, b)
+    answers = confirmed(cluster, b)
     cluster.run(SETTINGS.node_timeout_ms * 3)
     assert answers == []
     cluster.heal()
@@ -113,7 +113,7 @@ def test_an_answer_to_an_earlier_ping_does_not_count(cluster: InstantCluster) ->
     for other in (a, c):
         b.core._speaker.ping(b.sees(other).link)
     cluster.carry_out(b)
-    answers = settled(cluster, b)
+    answers = confirmed(cluster, b)
     handover = b.core._handover
     question = handover._questions[0]
     assert sorted(question.due.values()) == [1, 1]
@@ -128,7 +128,7 @@ def test_a_claim_made_alone_is_outdated_when_the_source_has_gone_on(cluster: Ins
     a, b, c = cluster.cluster(3)
     cluster.isolate(b)
     take(cluster, b)
-    answers = settled(cluster, a)
+    answers = confirmed(cluster, a)
     cluster.until(lambda: bool(answers), 1_000)
     cluster.order(a, a.core.keep_slots)
     cluster.run(100)

@@ -124,7 +124,7 @@ def test_gossip_about_nodes_with_impossible_names_is_ignored(cluster: InstantClu
 
 
 def test_a_ping_from_another_address_moves_the_member(cluster: InstantCluster) -> None:
-    """Address change of a known node: its PINGs tell where it is now."""
+    """Address change of a known node: its PINGs announce where it is now."""
     a, b = cluster.add(), cluster.add()
     cluster.join(a, b)
     old_link = a.sees(b).link

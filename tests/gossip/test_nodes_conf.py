@@ -391,9 +391,9 @@ def test_a_file_cut_anywhere_is_refused(path: Path) -> None:
 @pytest.mark.parametrize("path", sorted(FILES.glob("*.conf")), ids=lambda path: path.stem)
 def test_a_file_without_its_last_line_break_is_whole(path: Path) -> None:
     data = path.read_bytes()
-    whole, read = parse(data), parse(data.rstrip(b"\n"))
-    assert read.records == whole.records
-    assert read.last_vote_epoch == read.current_epoch == whole.current_epoch
+    intact, read = parse(data), parse(data.rstrip(b"\n"))
+    assert read.records == intact.records
+    assert read.last_vote_epoch == read.current_epoch == intact.current_epoch
 
 
 def test_digits_lost_from_the_last_vote_allow_no_second_one() -> None:
@@ -402,7 +402,7 @@ def test_digits_lost_from_the_last_vote_allow_no_second_one() -> None:
 
 
 def test_added_lines_count_without_the_last_line_break() -> None:
-    """What is left of the room behind them may be lost as well."""
+    """What is left of the space behind them may be lost as well."""
     data = conf(MYSELF, PRIMARY, VARS, f"vars shoal-slot 5:{B}::", f"vars shoal-slot 6:{B}::")
     assert [change.slot for change in parse(data[:-1]).changes] == [5, 6]
     assert [change.slot for change in parse(data[:-10]).changes] == [5]
@@ -412,8 +412,8 @@ def test_added_lines_count_without_the_last_line_break() -> None:
 @given(st.data())
 def test_a_damaged_file_loads_or_is_refused(data: st.DataObject) -> None:
     damaged = bytearray((FILES / "redis-7.2.conf").read_bytes())
-    for place in data.draw(st.lists(st.integers(0, len(damaged) - 1), min_size=1, max_size=4)):
-        damaged[place] = data.draw(st.sampled_from(b" ,:@-[]\n0f\xff") | st.integers(0, 255))
+    for offset in data.draw(st.lists(st.integers(0, len(damaged) - 1), min_size=1, max_size=4)):
+        damaged[offset] = data.draw(st.sampled_from(b" ,:@-[]\n0f\xff") | st.integers(0, 255))
     try:
         state = load(bytes(damaged), NOW_MS, Random(1))
     except NodesConfError:

@@ -26,18 +26,18 @@ def claim(cluster: InstantCluster, claimer: Resident, receiver: Resident, slots:
     cluster.say(claimer, receiver, Ping(header, MessageType.PONG))
 
 
-def open_slot(cluster: InstantCluster, a: Resident, b: Resident, *told: Resident) -> None:
-    """SLOT is on its way from a to b; `told` are their replicas that have heard of it in their streams."""
+def open_slot(cluster: InstantCluster, a: Resident, b: Resident, *replicas: Resident) -> None:
+    """SLOT is on its way from a to b; `replicas` have received that in their replication streams."""
     cluster.order(b, b.core.set_slot, SLOT, SlotAction.IMPORTING, a.id)
     cluster.order(a, a.core.set_slot, SLOT, SlotAction.MIGRATING, b.id)
-    for replica in told:
+    for replica in replicas:
         if replica.me.primary is replica.sees(a):
-            tell(cluster, replica, SlotAction.MIGRATING, b.id)
+            propagate(cluster, replica, SlotAction.MIGRATING, b.id)
         else:
-            tell(cluster, replica, SlotAction.IMPORTING, a.id)
+            propagate(cluster, replica, SlotAction.IMPORTING, a.id)
 
 
-def tell(cluster: InstantCluster, replica: Resident, action: SlotAction, node_id: str) -> None:
+def propagate(cluster: InstantCluster, replica: Resident, action: SlotAction, node_id: str) -> None:
     """What comes to a replica in its primary's stream."""
     replica.core.set_slot(SLOT, action, node_id, cluster.now_ms, told=True)
     cluster.carry_out(replica)
@@ -47,11 +47,11 @@ def test_a_replica_is_told_by_its_primary_alone(cluster: InstantCluster) -> None
     a, b, of_a, of_b = cluster.cluster(2, 1)
     with pytest.raises(ClusterError, match="Please use SETSLOT only with masters"):
         of_a.core.set_slot(SLOT, SlotAction.MIGRATING, b.id, cluster.now_ms)
-    tell(cluster, of_a, SlotAction.MIGRATING, b.id)
-    tell(cluster, of_b, SlotAction.IMPORTING, a.id)
+    propagate(cluster, of_a, SlotAction.MIGRATING, b.id)
+    propagate(cluster, of_b, SlotAction.IMPORTING, a.id)
     assert of_a.core.state.migrating == {SLOT: of_a.sees(b)}
     assert of_b.core.state.importing == {SLOT: of_b.sees(a)}
-    tell(cluster, of_a, SlotAction.STABLE, "")
+    propagate(cluster, of_a, SlotAction.STABLE, "")
     assert not of_a.core.state.migrating
 
 
@@ -60,7 +60,7 @@ def test_a_replica_that_is_told_who_owns_a_slot_tells_nobody(cluster: InstantClu
     a, b, _of_a, of_b = cluster.cluster(2, 1)
     open_slot(cluster, a, b, of_b)
     epoch, sent = of_b.core.state.current_epoch, len(of_b.sent(Ping))
-    tell(cluster, of_b, SlotAction.NODE, b.id)
+    propagate(cluster, of_b, SlotAction.NODE, b.id)
     assert SLOT in of_b.sees(b).slots
     assert not of_b.core.state.importing
     assert of_b.core.state.current_epoch == epoch
@@ -148,7 +148,7 @@ def take_slot(cluster: InstantCluster, a: Resident, b: Resident) -> None:
 
 
 def test_a_slot_just_taken_is_kept_from_an_owner_with_an_epoch_unheard_of(cluster: InstantCluster) -> None:
-    """Its keys are here. The old owner died before it was told, and comes back with its old claim."""
+    """Its keys are here. The old owner died before it was notified, and comes back with its old claim."""
     a, b, c = cluster.cluster(3)
     cluster.isolate(a)
     cluster.order(a, a.core.bump_epoch)
@@ -287,7 +287,7 @@ def test_the_heir_of_who_took_a_slot_insists_on_it(cluster: InstantCluster) -> N
     open_slot(cluster, a, b, of_b)
     cluster.isolate(a)
     cluster.order(a, a.core.keep_slots)
-    tell(cluster, of_b, SlotAction.NODE, b.id)
+    propagate(cluster, of_b, SlotAction.NODE, b.id)
     cluster.order(b, b.core.set_slot, SLOT, SlotAction.NODE, b.id)
     cluster.kill(b)
     of_b.host.keys = {SLOT: 5}
@@ -302,7 +302,7 @@ def test_a_replica_forgets_what_its_primary_has_let_go_of(cluster: InstantCluste
     """It may have been away when the slot went back."""
     a, b, _, of_b = cluster.cluster(2, 1)
     open_slot(cluster, a, b, of_b)
-    tell(cluster, of_b, SlotAction.NODE, b.id)
+    propagate(cluster, of_b, SlotAction.NODE, b.id)
     cluster.run(1)
     assert of_b.core.state.taken == {of_b.sees(a): SlotSet([SLOT])}
     claim(cluster, a, of_b, a.me.slots, 9)
@@ -314,7 +314,7 @@ def test_a_replica_forgets_what_its_primary_has_let_go_of(cluster: InstantCluste
 
 
 def test_a_claim_does_not_delete_keys(cluster: InstantCluster) -> None:
-    """It tells who serves a slot, not who has the keys. After a restart tools see them."""
+    """It says who serves a slot, not who has the keys. After a restart tools see them."""
     a, b, _ = cluster.cluster(3)
     a.host.keys = {0: 5, 7: 1}
     claim(cluster, b, a, b.me.slots | SlotSet([0, 1]), 9)

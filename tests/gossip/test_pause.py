@@ -171,5 +171,5 @@ def test_a_failed_receiver_is_told_so(cluster: InstantCluster) -> None:
     cluster.say(b, a, Fail(b.header(), c.id))
     count = len(a.sent(Ping))
     cluster.run(900)
-    told = [ping for ping in a.sent(Ping)[count:] if any(e.node == c.id for e in ping.gossip)]
-    assert any(entry.flags & NodeFlag.FAIL for ping in told for entry in ping.gossip)
+    pings = [ping for ping in a.sent(Ping)[count:] if any(e.node == c.id for e in ping.gossip)]
+    assert any(entry.flags & NodeFlag.FAIL for ping in pings for entry in ping.gossip)

@@ -38,7 +38,7 @@ def test_a_greater_epoch_takes_a_slot_a_smaller_does_not(cluster: InstantCluster
 
 
 def test_an_old_claim_is_answered_with_an_update(cluster: InstantCluster) -> None:
-    """Who claims slots that a node with a greater epoch owns is told so, by anyone who knows."""
+    """A node that claims slots owned under a greater epoch is corrected by any node that knows."""
     a, b, c = cluster.cluster(3)
     count = len(a.sent(Update))
     claim(cluster, b, a, b.me.slots | SlotSet([16_000]), b.me.config_epoch)

@@ -286,13 +286,13 @@ def test_a_mutated_frame_decodes_or_is_a_wire_error(message: Message, data: st.D
     """Nothing else may escape, and what decodes can be encoded again."""
     frame = bytearray(encode(message))
     # Half of the changes go where lengths and counts stand, or into the body: most others hit the slot map.
-    places = st.one_of(
+    offsets = st.one_of(
         st.integers(0, len(frame) - 1),
         st.sampled_from([4, 5, 6, 7, 12, 13, 14, 15, 2214, 2215, 2253]),
         st.integers(2256, 2256 + 300),
     )
-    for place in data.draw(st.lists(places, min_size=1, max_size=4)):
-        frame[place % len(frame)] = data.draw(st.integers(0, 255))
+    for offset in data.draw(st.lists(offsets, min_size=1, max_size=4)):
+        frame[offset % len(frame)] = data.draw(st.integers(0, 255))
     try:
         decoded = decode(bytes(frame))
     except WireError:

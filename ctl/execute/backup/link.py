@@ -138,9 +138,9 @@ async def open_link(
     try:
         options = [["capa", "eof", "capa", "psync2"]]
         options += [["version", version]] * bool(version) + [["rdb-only", "1"]] * snapshot_only
-        for words in options:
+        for args in options:
             try:
-                await client.call("REPLCONF", *words)
+                await client.call("REPLCONF", *args)
             except ReplyError as error:
                 # A node that does not know rdb-only still sends a snapshot.
                 if error.code in ("NOPERM", "NOAUTH"):
@@ -149,12 +149,12 @@ async def open_link(
         line = b""
         while not line:
             line = await _line(client.stream, timeout_s)
-        words = line.decode(errors="replace").split()
+        args = line.decode(errors="replace").split()
         if line.startswith(b"-"):
             raise RefusedError(node, line[1:].decode(errors="replace"), passing=line.startswith(_NOT_NOW))
-        if words[0] != "+FULLRESYNC" or len(words) != 3 or not words[2].isdecimal():
+        if args[0] != "+FULLRESYNC" or len(args) != 3 or not args[2].isdecimal():
             raise RefusedError(node, f"it answered PSYNC with {line[:60]!r}")
-        return Link(fleet, client, node, Position(words[1], int(words[2])), timeout_s)
+        return Link(fleet, client, node, Position(args[1], int(args[2])), timeout_s)
     except BaseException:
         await client.aclose()
         raise

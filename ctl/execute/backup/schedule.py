@@ -52,7 +52,7 @@ class RestoreTest:
 
     async def run(self, folder: Path, taken: Taken, on_progress: OnProgress) -> tuple[Taken, int]:
         """Returns the backup with its new record, and the number of keys compared. Raises BackupError, which
-        is also noted in the record, or another CtlError if the test could not run at all.
+        is also stored in the record, or another CtlError if the test could not run at all.
         """
         record = replace(taken.record, tested_at=datetime.now(UTC).isoformat(timespec="seconds"), failure="")
         with ExitStack() as stack:
@@ -125,12 +125,12 @@ async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> A
         for each in series:
             if each.record.stored:  # and any restore test found it intact there
                 drop_files(folder, each)
-        added.notes += await _tell_nodes(ask, added.manifest, schedule.max_age_s)
+        added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
         await _remove_old(series, schedule, added)
         return added
 
 
-async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[str]:
+async def _notify_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[str]:
     """Records the backup on the nodes, for `status` and metrics; other servers lack the directive.
 
     Returns a note for each node that denied permission.
@@ -139,7 +139,7 @@ async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[st
     refusals: list[str] = []
     async with Fleet(ask.credentials) as fleet:
 
-        async def tell(node: Address) -> None:
+        async def notify(node: Address) -> None:
             try:
                 await fleet.call(node, "CONFIG", "SET", "cluster-last-backup", value)
             except ReplyError as error:
@@ -149,7 +149,7 @@ async def _tell_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[st
                 return  # this node is down; the others have the record
 
         snapshot = await gather(fleet, ask.seeds)
-        await concurrently(partial(tell, view.address) for view in snapshot.views)
+        await concurrently(partial(notify, view.address) for view in snapshot.views)
     return refusals
 
 

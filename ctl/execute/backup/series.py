@@ -77,8 +77,8 @@ def read_all(folder: Path) -> tuple[list[Taken], list[str]]:
 def read_record(directory: Path) -> Record:
     """Whether the backup was stored and tested; without a record it was neither. Raises BackupError."""
     try:
-        words = json.loads((directory / RECORD).read_bytes())
-        return Record(*(kind(words[name]) for name, kind in _FIELDS.items()))
+        fields = json.loads((directory / RECORD).read_bytes())
+        return Record(*(kind(fields[name]) for name, kind in _FIELDS.items()))
     except FileNotFoundError:
         return Record()
     except OSError as error:

@@ -25,7 +25,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.backup.files import READ_BYTES, Growing, new_directory
 from ctl.execute.backup.link import Link, open_link
 from ctl.execute.backup.rdb import Cutter, Entry
-from ctl.execute.fleet import Credentials, Fleet, concurrently, telling
+from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.gather import gather, refused
 from ctl.execute.settings import current_settings
 from ctl.execute.users import shared_users
@@ -119,7 +119,7 @@ async def _take(
     async with Fleet(ask.credentials) as fleet:
         before = await gather(fleet, ask.seeds)
         sources = choose_sources(before, replicas=ask.from_replicas)
-        settings, untold = await _settings(fleet, before)
+        settings, unreported = await _settings(fleet, before)
         users = await shared_users(fleet, [view.address for view in before.views])
         meter = Meter(on_progress, "waiting for snapshots")
         async with AsyncExitStack() as stack:
@@ -142,7 +142,7 @@ async def _take(
             cluster=cluster_of(before),
             current_epoch=max(view.current_epoch for view in before.views),
             shards=shards,
-            notes=(*untold, *_notes(before, takers)),
+            notes=(*unreported, *_notes(before, takers)),
             users={name: user_digest(rules) for name, rules in users.items()},
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
@@ -282,7 +282,7 @@ class naming:  # noqa: N801  a context manager that reads like a word
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if isinstance(error, BaseExceptionGroup):
-            error = telling(error)
+            error = primary_exception(error)
         if isinstance(error, LinkError):
             raise UnreachableError(
                 f"lost the connection to {self._address} before all data was read: {error.reason}", self._hint

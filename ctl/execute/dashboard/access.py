@@ -28,13 +28,13 @@ HEADERS = {
 }
 
 
-def text(status: int, words: str, **headers: str) -> Reply:
+def text(status: int, body: str, **headers: str) -> Reply:
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    return Reply(status, "text/plain; charset=utf-8", words.encode(), {**HEADERS, **named})
+    return Reply(status, "text/plain; charset=utf-8", body.encode(), {**HEADERS, **named})
 
 
 @dataclass
-class Gate:
+class AccessControl:
     """`password` is None if only this machine can connect; `secure` means TLS. `once` is a single-use token
     for launching a browser, since all users of a machine can read a process's arguments.
     """

@@ -50,7 +50,7 @@ class Outcome:
     document: Mapping[str, Any]
 
 
-def words_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
+def args_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
     """The command line arguments and the standard input for `verb`. Passwords go to standard input, because
     other users can see a command line. Raises UsageError for a verb or option that is not in `VERBS`.
     """
@@ -113,14 +113,14 @@ class Changer:
 
     async def plan(self, verb: str, values: Mapping[str, str]) -> tuple[int, Outcome]:
         """A plan number for `run`, and the plan as --dry-run shows it. Raises CtlError."""
-        words, typed = words_of(verb, values)
+        args, typed = args_of(verb, values)
         async with self._planning:
-            self._refuse_a_second()
+            self._require_idle()
             self._plan.unlink(missing_ok=True)
             self._planned += 1
-            told = " ".join(quoted(without_urls(word)) for word in words)
+            command_line = " ".join(quoted(without_urls(arg)) for arg in args)
             own = ["--dry-run", "--json", f"--out={self._plan}"]
-            return self._planned, await self._call([words[0], *own, *words[1:]], told, typed)
+            return self._planned, await self._call([args[0], *own, *args[1:]], command_line, typed)
 
     def run(self, number: int) -> None:
         """Starts the plan with that number. Raises CtlError if a newer plan has been made since."""
@@ -145,27 +145,27 @@ class Changer:
         self.stopping = True
         self._process.send_signal(signal.SIGINT)
 
-    def _refuse_a_second(self) -> None:
+    def _require_idle(self) -> None:
         if self.running is not None:
             raise CtlError(
                 f"`ctl cluster {self.running}` is still running", "Only one change can run at a time."
             )
 
-    def _begin(self, words: list[str], told: str) -> None:
-        self._refuse_a_second()
-        self.running, self.outcome = told, None
-        self._nursery.start_soon(self._carry_out, words, told)
+    def _begin(self, args: list[str], command_line: str) -> None:
+        self._require_idle()
+        self.running, self.outcome = command_line, None
+        self._nursery.start_soon(self._carry_out, args, command_line)
 
-    async def _carry_out(self, words: list[str], told: str) -> None:
+    async def _carry_out(self, args: list[str], command_line: str) -> None:
         try:
-            self.outcome = await self._call(words, told)
+            self.outcome = await self._call(args, command_line)
         finally:
             self.running, self.stopping = None, False
 
-    async def _call(self, words: list[str], told: str, typed: str = "") -> Outcome:
+    async def _call(self, args: list[str], command_line: str, typed: str = "") -> Outcome:
         """Runs ctl and waits for it to exit. If cancelled, interrupts the process and still waits."""
         process = await trio.lowlevel.open_process(
-            [*CTL, *words],
+            [*CTL, *args],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=self._environment,
@@ -183,7 +183,7 @@ class Changer:
             raise
         finally:
             self._process = None
-        return Outcome(f"ctl cluster {told}", process.returncode or 0, document_of(bytes(printed)))
+        return Outcome(f"ctl cluster {command_line}", process.returncode or 0, document_of(bytes(printed)))
 
 
 async def _type(process: trio.Process, text: str) -> None:

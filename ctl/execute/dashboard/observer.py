@@ -32,7 +32,7 @@ FIGURES_KEPT = 300
 CLOSER_EVERY_S = 30.0
 CLOSER_AFTER_S = 5.0
 TAKEOVERS_KEPT = 5
-TELLING = ("role", "state", "failed", "recovered")
+FAILOVER_EVENTS = ("role", "state", "failed", "recovered")
 """Event kinds that may mean a new fail-over to report."""
 
 TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
@@ -89,7 +89,7 @@ class Observer:
                 number = self.look.number + 1
                 await every(self._interval_s, started, number)
                 self.look = self._see(number, self.look.now, await self._sample())
-                if any(each.kind in TELLING for each in self.look.happened):
+                if any(each.kind in FAILOVER_EVENTS for each in self.look.happened):
                     self._read_takeovers()
                 if self.look.happened:
                     self._stirred.set()

@@ -75,18 +75,18 @@ async def serve(
     listeners: list[trio.SocketListener], handler: Handler, *, tls: ssl.SSLContext | None = None
 ) -> None:
     """Serves until cancelled."""
-    room = trio.CapacityLimiter(CONNECTIONS_MAX)
-    await serve_listeners(partial(_connected, handler, tls, room), listeners)
+    limiter = trio.CapacityLimiter(CONNECTIONS_MAX)
+    await serve_listeners(partial(_connected, handler, tls, limiter), listeners)
 
 
 async def _connected(
-    handler: Handler, tls: ssl.SSLContext | None, room: trio.CapacityLimiter, socket: trio.SocketStream
+    handler: Handler, tls: ssl.SSLContext | None, limiter: trio.CapacityLimiter, socket: trio.SocketStream
 ) -> None:
     """Serves one connection. A client's error or disconnect ends only that connection."""
     stream: Stream = trio.SSLStream(socket, tls, server_side=True, https_compatible=True) if tls else socket
     async with stream:
         try:
-            room.acquire_on_behalf_of_nowait(stream)
+            limiter.acquire_on_behalf_of_nowait(stream)
         except trio.WouldBlock:
             return
         try:
@@ -94,7 +94,7 @@ async def _connected(
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             return
         finally:
-            room.release_on_behalf_of(stream)
+            limiter.release_on_behalf_of(stream)
 
 
 class _Connection:
@@ -111,10 +111,10 @@ class _Connection:
                 with trio.fail_after(IDLE_S):
                     request = await self._request()
             except h11.RemoteProtocolError as error:
-                await self._refuse(error.error_status_hint, "Invalid request.")
+                await self._send_error(error.error_status_hint, "Invalid request.")
                 return
             except _TooLargeError:
-                await self._refuse(413, "The request is too large.")
+                await self._send_error(413, "The request is too large.")
                 return
             if request is None:
                 return
@@ -161,7 +161,7 @@ class _Connection:
                         await self._send(h11.Data(data=part))
         await self._send(h11.EndOfMessage())
 
-    async def _refuse(self, status: int, text: str) -> None:
+    async def _send_error(self, status: int, text: str) -> None:
         """Sends an error as the last reply on this connection."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             body = text.encode()

@@ -65,7 +65,7 @@ class Group:
         self.name = name
         self.cut: frozenset[Address] = frozenset()
         self._guide = guide
-        self._places = list(guide.places)
+        self._seeds = list(guide.seeds)
         self._fleet = Fleet(credentials, timeout_s=timeout_s)
         self._guides = Fleet(guide.credentials, timeout_s=timeout_s)
         self._timeout_s = timeout_s
@@ -79,16 +79,16 @@ class Group:
         async with self._asking:
             if self._map_at_s > wanted_s - MAP_AGE_MIN_S:
                 return
-            random.shuffle(self._places)
-            for place in [place for place in self._places if place not in self.cut]:
-                if await self._learn_from(place):
+            random.shuffle(self._seeds)
+            for seed in [seed for seed in self._seeds if seed not in self.cut]:
+                if await self._learn_from(seed):
                     self._map_at_s = trio.current_time()
                     return
 
-    async def _learn_from(self, place: Address) -> bool:
+    async def _learn_from(self, seed: Address) -> bool:
         try:
-            async with await self._guides.connect(place) as client:
-                owners = await self._guide.ask(client, place)
+            async with await self._guides.connect(seed) as client:
+                owners = await self._guide.ask(client, seed)
         except (LinkError, ReplyError):
             return False
         for first, last, owner in owners:
@@ -119,29 +119,29 @@ class Connections:
         self._group = group
         self._clients: dict[Address, Client] = {}
 
-    async def call(self, slot: int, *words: str | bytes | int) -> tuple[Reply, Address]:
+    async def call(self, slot: int, *args: str | bytes | int) -> tuple[Reply, Address]:
         """The reply and the node that gave it. Raises Failed."""
         asking, owner = False, self._group.owner(slot)
         for _ in range(REDIRECTIONS_MAX):
             if owner is None:
                 raise Failed("no owner", f"no node knows the owner of slot {slot}", sent=False)
-            reply = await self._ask(owner, words, asking=asking)
+            reply = await self._ask(owner, args, asking=asking)
             if not isinstance(reply, ReplyError):
                 return reply, owner
             if reply.code not in ("MOVED", "ASK"):
                 sent = reply.code not in _NOT_DONE
                 raise Failed(reply.code, f"{owner}: {reply.text}", sent=sent)
-            told, asking = owner.redirected(reply.text), reply.code == "ASK"
+            redirect, asking = owner.redirected(reply.text), reply.code == "ASK"
             if not asking:
                 await self._group.learn()  # if one slot has moved, others have too
-                self._group.redirected(slot, told)
-            owner = told
+                self._group.redirected(slot, redirect)
+            owner = redirect
         raise Failed("redirections", f"nodes redirect slot {slot} to each other", sent=False)
 
-    async def _ask(self, node: Address, words: Sequence[str | bytes | int], *, asking: bool) -> Reply:
+    async def _ask(self, node: Address, args: Sequence[str | bytes | int], *, asking: bool) -> Reply:
         try:
             client = await self._client(node)
-            return (await client.pipeline([*([("ASKING",)] if asking else []), words]))[-1]
+            return (await client.pipeline([*([("ASKING",)] if asking else []), args]))[-1]
         except ReplyError as refused:
             raise Failed(refused.code, f"{node}: {refused.text}", sent=False) from refused
         except LinkError as error:
@@ -247,12 +247,12 @@ class Workload:
         outcome, replaced, node = Outcome.OK, None, ""
         try:
             value = f"{self.run_id}:{number}"
-            words = ("SET", key, value, "GET", "EX", KEY_TTL_S)
-            reply, owner = await links.call(key_slot(key.encode()), *words)
+            args = ("SET", key, value, "GET", "EX", KEY_TTL_S)
+            reply, owner = await links.call(key_slot(key.encode()), *args)
             replaced, node = self.number_of(reply), str(owner)
         except Failed as failed:
             outcome = Outcome.UNKNOWN if failed.sent else Outcome.REFUSED
-            self._note(failed)
+            self._record_error(failed)
         return Write(key, number, sent_ms, trio.current_time() * 1000, outcome, replaced, node)
 
     async def _read(self, group: Group, keys: Sequence[str]) -> None:
@@ -266,13 +266,13 @@ class Workload:
                     found = self.number_of(reply)
                     self.records.add(Read(key, sent_ms, done_ms, found, str(owner)))
                 except Failed as failed:
-                    self._note(failed)
+                    self._record_error(failed)
                     await group.learn()
                 await trio.sleep(self._pause_s * READ_EACH)
         finally:
             await links.aclose()
 
-    def _note(self, failed: Failed) -> None:
+    def _record_error(self, failed: Failed) -> None:
         self.records.add(ClientError(trio.current_time() * 1000, failed.kind, failed.text))
 
     def number_of(self, reply: Reply) -> int | None:

@@ -103,17 +103,17 @@ class Commands:
 
 
 class Switch:
-    """Runs DEBUG FAULT on nodes that allow it; `words` has the arguments for each node."""
+    """Runs DEBUG FAULT on nodes that allow it; `args` has the arguments for each node."""
 
-    def __init__(self, words: dict[Address, tuple[str | int, ...]], fleet: Fleet) -> None:
-        self._words, self._fleet = words, fleet
+    def __init__(self, args: dict[Address, tuple[str | int, ...]], fleet: Fleet) -> None:
+        self._args, self._fleet = args, fleet
 
     async def check(self) -> None:
         """Raises CtlError naming a node that does not allow it, UnreachableError."""
-        await concurrently(partial(self._debug, node, "STATUS") for node in self._words)
+        await concurrently(partial(self._debug, node, "STATUS") for node in self._args)
 
     async def inject(self) -> None:
-        await concurrently(partial(self._debug, node, *words) for node, words in self._words.items())
+        await concurrently(partial(self._debug, node, *args) for node, args in self._args.items())
 
     async def heal(self) -> None:
         """Heals all reachable nodes, then raises the first error, if any."""
@@ -125,13 +125,13 @@ class Switch:
             except CtlError as error:
                 failed.append(error)
 
-        await concurrently(partial(one, node) for node in self._words)
+        await concurrently(partial(one, node) for node in self._args)
         if failed:
             raise failed[0]
 
-    async def _debug(self, node: Address, *words: str | int) -> None:
+    async def _debug(self, node: Address, *args: str | int) -> None:
         try:
-            await self._fleet.call(node, "DEBUG", "FAULT", *words)
+            await self._fleet.call(node, "DEBUG", "FAULT", *args)
         except ReplyError as error:
             raise CtlError(
                 f"{node} does not allow DEBUG FAULT ({error.text.split('.')[0]})", _DEBUG_HINT
@@ -143,21 +143,21 @@ class Switch:
 def partition(drill: Drill, fleet: Fleet) -> Switch:
     """A fault that cuts every node off from the nodes on all other sides."""
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
-    words: dict[Address, tuple[str | int, ...]] = {}
+    args: dict[Address, tuple[str | int, ...]] = {}
     for side in drill.sides:
         others = [member for other in drill.sides if other is not side for member in other]
         peers = [name for member in others for name in (member.node_id, str(member.address))]
         for member in side:
             assert member.address is not None, "a drill is of nodes that answer"
-            words[member.address] = ("CUT-OFF", for_ms, *peers)
-    return Switch(words, fleet)
+            args[member.address] = ("CUT-OFF", for_ms, *peers)
+    return Switch(args, fleet)
 
 
 def slow_disk(drill: Drill, fleet: Fleet) -> Switch:
     """A fault that delays every disk sync on the victims."""
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
-    words = ("SLOW-SYNC", drill.sync_delay_ms, for_ms)
-    return Switch({member.address: words for member in drill.victims if member.address}, fleet)
+    args = ("SLOW-SYNC", drill.sync_delay_ms, for_ms)
+    return Switch({member.address: args for member in drill.victims if member.address}, fleet)
 
 
 def fault_for(

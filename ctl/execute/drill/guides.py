@@ -18,11 +18,11 @@ Owners: TypeAlias = Sequence[tuple[int, int, Address]]
 
 @dataclass(frozen=True, slots=True)
 class Guide:
-    """`ask` queries one of `places`; its result is empty if no owner is known. It raises LinkError,
+    """`ask` queries one of `seeds`; its result is empty if no owner is known. It raises LinkError,
     ReplyError.
     """
 
-    places: tuple[Address, ...]
+    seeds: tuple[Address, ...]
     credentials: Credentials
     ask: Callable[[Client, Address], Awaitable[Owners]]
 

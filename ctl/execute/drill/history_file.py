@@ -120,7 +120,7 @@ def _setup(found: dict[str, Any]) -> Setup:
 
 
 def read_history(path: Path) -> Records:
-    """All whole records of a file. Raises CtlError."""
+    """All complete records of a file. Raises CtlError."""
     try:
         with path.open("rb") as file:
             if file.read(len(SIGNATURE)) != SIGNATURE:
@@ -136,16 +136,16 @@ def read_history(path: Path) -> Records:
             "Use the version of ctl that ran the drill, or a newer one.",
         )
     values = _checked_values(data)
-    whole = 0
+    valid_bytes = 0
     try:
         if (first := next(values, None)) is None:
             raise CtlError(f"{path} ends within its header", "There is nothing to report.")
-        records, whole = Records(_setup(first)), 1
+        records, valid_bytes = Records(_setup(first)), 1
         for value in values:
             records.add(_decoded(*value))
-            whole += 1
+            valid_bytes += 1
     except (ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
-        raise CtlError(f"{path} is damaged in record {whole + 1:,}") from error
+        raise CtlError(f"{path} is damaged in record {valid_bytes + 1:,}") from error
     return records
 
 

@@ -25,7 +25,7 @@ class Logs:
             for node in cluster.nodes
         }
 
-    async def tell_more(self) -> None:
+    async def raise_log_level(self) -> None:
         """Sets the log level to debug. A node that refuses CONFIG keeps its level."""
         await concurrently(partial(self._raise_level, node) for node in self._cluster.addresses)
 
@@ -34,7 +34,7 @@ class Logs:
         await concurrently(partial(self._set, node, level) for node, level in self._levels.items())
 
     def marks(self, names: Mapping[str, str], fault_at_s: float) -> list[Mark]:
-        """The marks in the whole lines that were logged since the last call."""
+        """The marks in the complete lines that were logged since the last call."""
         found: list[Mark] = []
         for node in self._cluster.nodes:
             with self._cluster.log_path(node).open("rb") as file:

@@ -25,12 +25,12 @@ from ctl.execute.drill.faults import Fault, fault_for
 from ctl.execute.drill.guides import Guide, nodes_guide, sentinels_guide
 from ctl.execute.drill.history_file import HistoryFile
 from ctl.execute.drill.logs import Logs
-from ctl.execute.fleet import Credentials, Fleet, telling
+from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.restart import OperatorCommands, OwnProcesses, Restarter
 from ctl.execute.rolling import Rolling, until_well
+from ctl.execute.sentinel.convergence import wait_for_convergence
 from ctl.execute.sentinel.gather import Watch
-from ctl.execute.sentinel.settle import until_settled
 from ctl.execute.watch import Sampler
 from ctl.plan.drill import Drill
 from ctl.plan.drill_records import Note, Reached, Records, Setup, Stage, Writer
@@ -108,13 +108,13 @@ class Run:
                 await self._all()
                 nursery.cancel_scope.cancel()
         except BaseExceptionGroup as group:
-            raise telling(group) from None
+            raise primary_exception(group) from None
         if "end" not in self._records.reached_ms:
             raise KeyboardInterrupt
 
     async def _all(self) -> None:
         if self._logs is not None:
-            await self._logs.tell_more()
+            await self._logs.raise_log_level()
         try:
             async with trio.open_nursery() as clients:
                 clients.start_soon(self._workload.run)
@@ -217,7 +217,7 @@ class Run:
         watch, before = self._terms.sentinels
         servers, sentinels = len(self._addresses), len(before.sentinels)
         async with watch.party() as party:
-            await until_settled(
+            await wait_for_convergence(
                 party, self._on_event, servers=servers, sentinels=sentinels, timeout_s=timeout_s
             )
 
@@ -290,10 +290,10 @@ class Run:
             # Raises the UsageError that says which options are missing.
             return fault_for(self._drill, None, self._fleet, stop, start)
         return Rolling(
-            self._drill.victims, self._addresses, restarter, self._fleet, self._note_step, self._interrupted
+            self._drill.victims, self._addresses, restarter, self._fleet, self._record_step, self._interrupted
         )
 
-    def _note_step(self, node: str, text: str) -> None:
+    def _record_step(self, node: str, text: str) -> None:
         self._records.add(Mark(_now_ms(), node, "step", text, "ctl"))
         self._on_event(Waiting(text))
 

@@ -127,8 +127,8 @@ class Applier:
             await self._flush()
             await self._to_all(argv)
             return
-        places = await self._places(argv, name)
-        if not places:
+        positions = await self._key_positions(argv, name)
+        if not positions:
             raise FollowError(
                 f"ctl does not know how to import {name.decode(errors='replace')!r}, which has no keys"
             )
@@ -136,13 +136,13 @@ class Applier:
         if goal != self._goal:
             await self._flush()
             self._goal = goal
-        parts = self._without_refused(argv, places, split(argv, places))
+        parts = self._without_refused(argv, positions, split(argv, positions))
         if not parts.parts and not parts.crossing:
             return
         self._outcome.commands += 1
         if parts.crossing:
             await self._flush()
-            await self._cross(argv, places)
+            await self._cross(argv, positions)
             return
         for slot, part in parts.parts:
             self._slots.append(slot)
@@ -150,19 +150,19 @@ class Applier:
         if len(self._commands) >= PIPELINE_COMMANDS:
             await self._flush()
 
-    def _without_refused(self, argv: Argv, places: Sequence[int], parts: Split) -> Split:
+    def _without_refused(self, argv: Argv, positions: Sequence[int], parts: Split) -> Split:
         """Drops the parts that use refused keys. Keys that a command derives from them become refused too."""
         refused, db = self._outcome.refused_in, self._goal
-        if not refused or refused.isdisjoint((db, argv[at]) for at in places):
+        if not refused or refused.isdisjoint((db, argv[at]) for at in positions):
             return parts
         if len(parts.parts) > 1:
             return Split(tuple((slot, part) for slot, part in parts.parts if (db, part[1]) not in refused))
-        for key in written(argv, places):
+        for key in written(argv, positions):
             if (db, key) not in refused:
-                self._outcome.refuse(db, key, "a command derived it from a refused key")
+                self._outcome.record_refusal(db, key, "a command derived it from a refused key")
         return Split(())
 
-    async def _places(self, argv: Argv, name: bytes) -> list[int]:
+    async def _key_positions(self, argv: Argv, name: bytes) -> list[int]:
         keys = self._table.get(name)
         if keys is None:
             raise FollowError(f"the cluster does not know {name.decode(errors='replace')!r}")
@@ -209,14 +209,14 @@ class Applier:
                 name = action.decode(errors="replace").upper()
                 raise FollowError(f"{answer.node} refused {name}: {reply.text.partition(', with args')[0]}")
 
-    async def _cross(self, argv: Argv, places: Sequence[int]) -> None:
+    async def _cross(self, argv: Argv, positions: Sequence[int]) -> None:
         """Runs a cross-slot command on copies of its keys in one slot, and copies the results back."""
         tag = secrets.token_hex(6).encode()
-        real = list(dict.fromkeys(argv[at] for at in places))
+        real = list(dict.fromkeys(argv[at] for at in positions))
         copies = {key: b"{shoal-import-%b}:%d" % (tag, number) for number, key in enumerate(real)}
         slot = key_slot(copies[real[0]])
         await self._copy({key: (key, copies[key]) for key in real})
-        moved = [copies[word] if at in places else word for at, word in enumerate(argv)]
+        moved = [copies[arg] if at in positions else arg for at, arg in enumerate(argv)]
         [reply] = await self._send([slot], [moved])
         if isinstance(reply, ReplyError):
             raise FollowError(f"the cluster refused {argv[0].decode(errors='replace')}: {reply.text}")
@@ -227,7 +227,7 @@ class Applier:
         """Copies the first key of each pair to the second, with its expiry; a missing key deletes it."""
         origins = [origin for origin, _ in pairs.values()]
         slots = [key_slot(origin) for origin in origins]
-        questions = [(word, origin) for word in (b"DUMP", b"PEXPIRETIME") for origin in origins]
+        questions = [(name, origin) for name in (b"DUMP", b"PEXPIRETIME") for origin in origins]
         replies = await self._send(slots * 2, questions)
         payloads, deadlines = replies[: len(origins)], replies[len(origins) :]
         commands: list[Argv] = []
@@ -235,10 +235,10 @@ class Applier:
             if isinstance(at_ms, ReplyError):
                 raise FollowError(f"the cluster refused PEXPIRETIME: {at_ms.text}", "It needs Redis 7.0.")
             if isinstance(payload, bytes):
-                words: Argv = (b"0", payload, b"REPLACE")
+                args: Argv = (b"0", payload, b"REPLACE")
                 if isinstance(at_ms, int) and at_ms > 0:
-                    words = (b"%d" % at_ms, payload, b"REPLACE", b"ABSTTL")
-                commands.append((b"RESTORE", goal, *words))
+                    args = (b"%d" % at_ms, payload, b"REPLACE", b"ABSTTL")
+                commands.append((b"RESTORE", goal, *args))
             else:
                 commands.append((b"DEL", goal))
         replies = await self._send([key_slot(command[1]) for command in commands], commands)

@@ -106,7 +106,7 @@ class SourceWrites:
 
         async def replica(node: Address) -> None:
             try:
-                await self._refuse(node)
+                await self._refuse_writes(node)
             except (ReplyError, LinkError):
                 self.open_replicas.append(node)
 
@@ -114,11 +114,11 @@ class SourceWrites:
             await concurrently(partial(replica, node) for node in self._replicas)
 
         async def primaries() -> None:
-            await self._each(self._primaries, self._refuse, "to stop its writes for the cut-over")
+            await self._each(self._primaries, self._refuse_writes, "to stop its writes for the cut-over")
 
         await concurrently((primaries, replicas))
 
-    async def _refuse(self, node: Address) -> None:
+    async def _refuse_writes(self, node: Address) -> None:
         settings = await _settings(self._fleet, node)
         if settings[LAG] == 0:  # the other directive has no effect then
             await self._fleet.call(node, "CONFIG", "SET", LAG, REFUSING)
@@ -169,8 +169,8 @@ class SourceWrites:
             except LinkError as error:
                 raise CtlError(f"lost the connection to {node}: {error.reason}") from error
             except ReplyError as error:
-                told = refused(node, what, error)
-                raise CtlError(told.text, hint or told.hint) from error
+                refusal = refused(node, what, error)
+                raise CtlError(refusal.text, hint or refusal.hint) from error
 
         await concurrently(partial(named, node) for node in nodes)
 

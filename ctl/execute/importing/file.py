@@ -171,7 +171,7 @@ class _Survey:
             head = file.read(HEADER_BYTES)
             file.seek(0)
             pieces = iter(partial(file.read, READ_BYTES), b"")
-            _refuse_foreign(path, head)
+            _check_format(path, head)
             snapshot_bytes = self._read_snapshot(path, pieces) if is_rdb(head) else 0
             file.seek(snapshot_bytes)
             end = self._read_commands(path, pieces, snapshot_bytes)
@@ -274,7 +274,7 @@ def _unusable(path: Path, error: RdbError) -> CtlError:
     )
 
 
-def _refuse_foreign(path: Path, head: bytes) -> None:
+def _check_format(path: Path, head: bytes) -> None:
     """Raises CtlError for a file that is not in a format that servers write."""
     if packed := next((undo for magic, undo in PACKED.items() if head.startswith(magic)), ""):
         raise CtlError(f"{path} is compressed", f"Decompress it first: {packed} {path}")

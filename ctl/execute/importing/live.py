@@ -24,7 +24,7 @@ from ctl.errors import CtlError
 from ctl.execute.backup.files import READ_BYTES
 from ctl.execute.backup.link import Link, open_link
 from ctl.execute.backup.take import Meter, naming
-from ctl.execute.fleet import Fleet, concurrently, telling
+from ctl.execute.fleet import Fleet, concurrently, primary_exception
 from ctl.execute.importing.apply import BEGIN_ANEW, Applier, FollowError, key_table
 from ctl.execute.importing.cutover import SourceWrites
 from ctl.execute.importing.run import Order, unmoved
@@ -167,7 +167,7 @@ async def _follow(
 
         async def carry_all() -> None:
             await loader.run(load_all)
-            if outcome.conflict_count or (writes is not None and not outcome.whole):
+            if outcome.conflict_count or (writes is not None and not outcome.is_complete):
                 return
             for follower in followers:
                 follower.loaded = True
@@ -194,7 +194,7 @@ async def _follow(
                     await carry_all()
                     nursery.cancel_scope.cancel()
             except BaseExceptionGroup as group:
-                raise telling(group) from None
+                raise primary_exception(group) from None
 
         try:
             if writes is None:
@@ -245,7 +245,7 @@ async def _all_or_nothing(
             text += f", but {listed(map(str, writes.unsure), 'was')} lost and may refuse writes"
             hint = f"`{origin.reopening}` makes it accept writes again."
         raise CtlError(text, f"{hint} {error.hint}".strip(), status=error.status) from error
-    if not outcome.whole:
+    if not outcome.is_complete:
         outcome.notes.append(f"The cut-over did not happen: {origin.title} still accepts writes.")
         return
     outcome.closed = origin.nodes

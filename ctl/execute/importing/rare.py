@@ -33,12 +33,12 @@ async def rare_at(
     except ReplyError:
         return found  # a user without that permission finds out after the import
     assert isinstance(reply, list), reply
-    return found | {f"type {name}": Rare(0) for name, told in zip(TYPES, reply, strict=True) if told}
+    return found | {f"type {name}": Rare(0) for name, entry in zip(TYPES, reply, strict=True) if entry}
 
 
 def _expiring_hashes(info: Mapping[str, str], db: int) -> int:
-    told = dict(word.partition("=")[::2] for word in info.get(f"db{db}", "").split(","))
-    return next((int(told[name]) for name in _COUNTS if told.get(name, "").isdigit()), 0)
+    keyspace = dict(pair.partition("=")[::2] for pair in info.get(f"db{db}", "").split(","))
+    return next((int(keyspace[name]) for name in _COUNTS if keyspace.get(name, "").isdigit()), 0)
 
 
 async def count_rare(
@@ -54,8 +54,8 @@ async def count_rare(
             for kind in found:
                 cursor, end = b"", trio.current_time() + LOOK_S
                 while cursor != b"0":
-                    words = ("SCAN", cursor or b"0", "COUNT", SCAN_KEYS, "TYPE", kind.rpartition(" ")[2])
-                    match await client.call(*words):
+                    args = ("SCAN", cursor or b"0", "COUNT", SCAN_KEYS, "TYPE", kind.rpartition(" ")[2])
+                    match await client.call(*args):
                         case [bytes(cursor), [bytes(first), *others]]:
                             found[kind] += Rare(1 + len(others), first)
                         case [bytes(cursor), _]:

@@ -254,7 +254,7 @@ async def _scan_database(client: Client, loader: Loader, order: Order, goal: int
     cursor: Reply = b"0"
     seen: set[bytes] = set()  # SCAN may return a key twice
     while True:
-        reply = await client.call("SCAN", _word(cursor), "COUNT", SCAN_KEYS)
+        reply = await client.call("SCAN", _bulk(cursor), "COUNT", SCAN_KEYS)
         assert isinstance(reply, list), reply
         cursor, keys = reply
         assert isinstance(keys, list), keys
@@ -267,7 +267,7 @@ async def _scan_database(client: Client, loader: Loader, order: Order, goal: int
             return
 
 
-def _word(reply: Reply) -> bytes:
+def _bulk(reply: Reply) -> bytes:
     assert isinstance(reply, bytes), reply
     return reply
 
@@ -299,8 +299,8 @@ async def _dumped(
     """The keys with their values; keys that no longer exist are left out. Raises ReplyError."""
     if not keys:
         return []
-    words = ("DUMP", "PEXPIRETIME" if absolute else "PTTL")
-    commands = [(word, key) for key in keys for word in words]
+    names = ("DUMP", "PEXPIRETIME" if absolute else "PTTL")
+    commands = [(name, key) for key in keys for name in names]
     replies = await client.pipeline(commands, timeout_s=order.timeout_s)
     now_ms = 0 if absolute else round(time.time() * 1000)
     entries = []

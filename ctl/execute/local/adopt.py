@@ -26,9 +26,9 @@ SUFFIX = ".adopted"
 
 @dataclass(frozen=True, slots=True)
 class Adopted:
-    """A node with its new id; `place` is its address, or its path if ctl does not start the node."""
+    """A node with its new id; `location` is its address, or its path if ctl does not start the node."""
 
-    place: str
+    location: str
     node_id: str
     former_id: str
 
@@ -55,12 +55,12 @@ def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple
     )
     made = replace(cluster, host=host, nodes=nodes, copied_from=None)
     pairs = list(zip(cluster.nodes, nodes, strict=True))
-    _refuse_strange_directories(cluster, made)
+    _check_directories(cluster, made)
     files = {node: cluster.node_directory(node) / NODES_CONF for node in cluster.nodes}
     with _held(files.values()) as texts:
         ids = {node: own_id(texts[file]) for node, file in files.items()}
-        places = {ids[old]: made.address(new) for old, new in pairs}
-        written = [(file, renew(text, name, places)) for file, text in texts.items()]
+        addresses = {ids[old]: made.address(new) for old, new in pairs}
+        written = [(file, renew(text, name, addresses)) for file, text in texts.items()]
         for old, new in pairs:
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
@@ -137,7 +137,7 @@ def _written(path: Path, text: str) -> Path:
     return path
 
 
-def _refuse_strange_directories(old: LocalCluster, new: LocalCluster) -> None:
+def _check_directories(old: LocalCluster, new: LocalCluster) -> None:
     known = {old.node_directory(node) for node in old.nodes}
     for home in map(new.node_directory, new.nodes):
         if home not in known and home.exists():

@@ -201,15 +201,15 @@ def server_command(text: str | None) -> tuple[str, ...]:
     if text in (None, "shoal"):
         return OWN_SERVER
     try:
-        words = shlex.split(text)
+        argv = shlex.split(text)
     except ValueError:
         raise UsageError(f"--server {text}: unbalanced quotes") from None
-    program = shutil.which(words[0]) if words else None
+    program = shutil.which(argv[0]) if argv else None
     if program is None:
         raise UsageError(
             f"--server {text!r}: no such program", "Give the name or path of a server's executable."
         )
-    return (os.path.abspath(program), *words[1:])
+    return (os.path.abspath(program), *argv[1:])
 
 
 def load(directory: Path) -> LocalCluster | None:
@@ -401,7 +401,7 @@ def write_conf(cluster: LocalCluster, node: LocalNode, text: str) -> None:
         raise _cannot("make", error.filename, error) from error
 
 
-def refuse_copy(cluster: LocalCluster) -> None:
+def require_original(cluster: LocalCluster) -> None:
     """Raises CtlError for a copy: acting on it would affect the original's nodes and files."""
     if cluster.copied_from is None:
         return
@@ -415,7 +415,7 @@ def refuse_copy(cluster: LocalCluster) -> None:
 
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
-    refuse_copy(cluster)
+    require_original(cluster)
     chosen = {node.port: server or cluster.server_of(node) for node in nodes}
     for node in nodes:
         if chosen[node.port] != (node.server or cluster.server):
@@ -424,7 +424,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     program = OWN_SERVER[0]
     try:
         if len(own) > 1:
-            cluster = _launch_together(cluster, own)
+            cluster = _launch_forked(cluster, own)
             nodes = [node for node in nodes if node not in own]
         for node in nodes:
             program = chosen[node.port][0]
@@ -436,7 +436,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     return cluster
 
 
-def _launch_together(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
+def _launch_forked(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
     """Forks the nodes from one process, since loading Python and the modules is most of a start's cost."""
     with spawn_forks(begun(), list(map(cluster.arguments, nodes)), cluster.log_path(nodes[0])) as processes:
         for node, process in zip(nodes, processes, strict=True):
@@ -462,7 +462,7 @@ async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, time
         if not node.running:
             pid = node.process.pid if node.process else 0
             raise CtlError(
-                f"node {node.port} exited at start-up: {last_words(cluster.log_path(node), pid)}",
+                f"node {node.port} exited at start-up: {last_log_message(cluster.log_path(node), pid)}",
                 f"Its log is {cluster.log_path(node)}.",
             )
         try:
@@ -524,7 +524,7 @@ def remove(cluster: LocalCluster) -> None:
         raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
 
 
-def last_words(log: Path, pid: int) -> str:
+def last_log_message(log: Path, pid: int) -> str:
     """The last log message of a process that has exited, without the time stamp."""
     try:
         lines = [line.strip() for line in log.read_text(errors="replace").splitlines() if line.strip()]

@@ -29,11 +29,11 @@ class Forking(NamedTuple):
 _begun: list[Forking] = []
 
 
-def begin_for(words: Sequence[str]) -> None:
+def begin_for(args: Sequence[str]) -> None:
     """Starts the forking processes early if ctl, with these arguments, is going to start Shoal nodes."""
-    named = any(":" in word for word in words)  # addresses of nodes that are already running
-    if not (named or _OTHERWISE.intersection(words)):
-        _begun.extend(begin(_FORKING) for _ in range(_STARTING.get(" ".join(words[:2]), 0)))
+    named = any(":" in arg for arg in args)  # addresses of nodes that are already running
+    if not (named or _OTHERWISE.intersection(args)):
+        _begun.extend(begin(_FORKING) for _ in range(_STARTING.get(" ".join(args[:2]), 0)))
 
 
 def begin(command: Sequence[str]) -> Forking:

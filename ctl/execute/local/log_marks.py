@@ -34,6 +34,6 @@ class LogMarks:
             return lines
         data, size = read_from(path, self._sizes[node.port])
         # The last line may be incomplete: it is read next time.
-        whole = data.rfind(b"\n") + 1
-        self._sizes[node.port] = size - (len(data) - whole)
-        return data[:whole].decode(errors="replace").splitlines()
+        complete_bytes = data.rfind(b"\n") + 1
+        self._sizes[node.port] = size - (len(data) - complete_bytes)
+        return data[:complete_bytes].decode(errors="replace").splitlines()

@@ -31,7 +31,7 @@ OWN_DIRECTIVES = {
 }
 
 # Passwords and names, which may hold blanks, quotes and backslashes.
-_ONE_WORD = frozenset(
+_SINGLE_ARG = frozenset(
     (
         "requirepass", "masterauth", "primaryauth", "masteruser", "primaryuser",
         "tls-key-file-pass", "tls-client-key-file-pass", "cluster-announce-human-nodename",
@@ -71,10 +71,10 @@ def _from_option(option: str) -> Directive:
             f"--node-option {option!r} is not name=value", "Such as: --node-option maxmemory=100mb"
         )
     name = name.lstrip("-").lower()
-    return name, _one_word(value) if name in _ONE_WORD and value else value
+    return name, _single_arg(value) if name in _SINGLE_ARG and value else value
 
 
-def _one_word(value: str) -> str:
+def _single_arg(value: str) -> str:
     """Quotes `value` as a single argument for redis.conf, unless it is already in double quotes."""
     is_quoted = len(value) > 1 and re.fullmatch(r'"([^"\\]|\\.)*"', value)
     return value if is_quoted else quoted(value)
@@ -82,16 +82,16 @@ def _one_word(value: str) -> str:
 
 def _from_arguments(arguments: Sequence[str]) -> list[Directive]:
     directives: list[Directive] = []
-    for word in arguments:
-        if word.startswith("--") and len(word) > 2:
-            directives.append((word[2:].lower(), ""))
+    for arg in arguments:
+        if arg.startswith("--") and len(arg) > 2:
+            directives.append((arg[2:].lower(), ""))
         elif directives:
             name, value = directives[-1]
-            word = _one_word(word) if word and name in _ONE_WORD else word
-            directives[-1] = (name, f"{value} {word or EMPTY}".strip())
+            arg = _single_arg(arg) if arg and name in _SINGLE_ARG else arg
+            directives[-1] = (name, f"{value} {arg or EMPTY}".strip())
         else:
             raise UsageError(
-                f"{word!r} is not a directive", "Only directives may follow --, such as: -- --maxmemory 9mb"
+                f"{arg!r} is not a directive", "Only directives may follow --, such as: -- --maxmemory 9mb"
             )
     return directives
 
@@ -113,7 +113,7 @@ def render(
     replication all use TLS, with ctl's own files unless `extra` names others.
     """
     base: list[Directive] = [
-        *_place(host, port, directory, tls),
+        *_location_directives(host, port, directory, tls),
         ("cluster-enabled", "yes"),
         ("cluster-config-file", "nodes.conf"),
         *([("tls-cluster", "yes")] if tls else []),
@@ -133,7 +133,7 @@ def render_server(
     primary: Address | None,
 ) -> str:
     """Like `render`, for a standalone server; a replica of `primary` if that is given."""
-    base = [*_place(host, port, directory, tls), *_replication(extra)]
+    base = [*_location_directives(host, port, directory, tls), *_replication(extra)]
     if _needs_announcing(host):
         base.append(("replica-announce-ip", host))
     if primary is not None:
@@ -164,10 +164,10 @@ def render_sentinel(
     """A sentinel.conf. `given` is the servers' login, and also the sentinels' without `own_password`."""
     password, tls = given.password, given.tls
     name, primary = watching.name, watching.primary
-    own: list[Directive] = [*_place(host, port, directory, tls)]
+    own: list[Directive] = [*_location_directives(host, port, directory, tls)]
     if _needs_announcing(host):
         own.append(("sentinel announce-ip", host))
-    told: list[Directive] = [
+    monitoring: list[Directive] = [
         ("monitor", f"{name} {primary.host} {primary.port} {watching.quorum}"),
         ("down-after-milliseconds", f"{name} {watching.down_after_ms}"),
         ("failover-timeout", f"{name} {watching.failover_timeout_ms}"),
@@ -176,11 +176,13 @@ def render_sentinel(
     if password:
         own_password = own_password or password
         own.append(("requirepass", quoted(own_password)))
-        told += [("auth-pass", f"{name} {quoted(password)}"), ("sentinel-pass", quoted(own_password))]
-    return _text("ctl sentinel create", [*own, *((f"sentinel {word}", value) for word, value in told)], [])
+        monitoring += [("auth-pass", f"{name} {quoted(password)}"), ("sentinel-pass", quoted(own_password))]
+    return _text(
+        "ctl sentinel create", [*own, *((f"sentinel {option}", value) for option, value in monitoring)], []
+    )
 
 
-def _place(host: str, port: int, directory: Path, tls: TlsOptions | None) -> list[Directive]:
+def _location_directives(host: str, port: int, directory: Path, tls: TlsOptions | None) -> list[Directive]:
     """The directives for where a node listens and keeps its files."""
     return [
         *([("port", str(port))] if tls is None else _tls_directives(port, tls)),
@@ -253,7 +255,7 @@ def relocated(text: str, old: Address, new: Address, directory: Path) -> str:
         if name.lower() in ("port", "tls-port") and value == str(old.port):
             value = str(new.port)
         elif name.lower() == "bind":
-            value = " ".join(new.host if word == old.host else word for word in value.split())
+            value = " ".join(new.host if arg == old.host else arg for arg in value.split())
         for before, after in moves:
             if before in value:
                 value = value.replace(before, after)
@@ -321,17 +323,17 @@ def _by_name(text: str) -> dict[str, list[str]]:
 
 def _name(line: str) -> str:
     """A directive, or `user NAME`."""
-    words = line.split(None, 2)
-    if not words:
+    parts = line.split(None, 2)
+    if not parts:
         return ""
-    return f"user {words[1]}" if words[0].lower() == "user" and len(words) > 1 else words[0].lower()
+    return f"user {parts[1]}" if parts[0].lower() == "user" and len(parts) > 1 else parts[0].lower()
 
 
 def _values(lines: Sequence[str]) -> list[str]:
     """The values, unquoted and with sizes in bytes, because a node rewrites them in its own format."""
-    return [_size(word.strip("\"'").lower()) for line in lines for word in line.split()[1:]]
+    return [_size(arg.strip("\"'").lower()) for line in lines for arg in line.split()[1:]]
 
 
-def _size(word: str) -> str:
-    found = _SIZE.fullmatch(word)
-    return str(int(found[1]) * _UNITS[found[2]]) if found else word
+def _size(arg: str) -> str:
+    found = _SIZE.fullmatch(arg)
+    return str(int(found[1]) * _UNITS[found[2]]) if found else arg

@@ -52,19 +52,19 @@ def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> 
     try:
         with process, process.stdin, process.stdout:
             with suppress(BrokenPipeError):  # it has exited; its standard error says why
-                words = (word for arguments in nodes for word in arguments)
-                process.stdin.write(b"".join(os.fsencode(word) + b"\0" for word in words) + b"\0")
+                args = (arg for arguments in nodes for arg in arguments)
+                process.stdin.write(b"".join(os.fsencode(arg) + b"\0" for arg in args) + b"\0")
             pids = [int(process.stdout.readline() or 0) for _ in nodes]
             yield [Process(pid, _birth(pid) or "") for pid in pids]
             with suppress(BrokenPipeError):  # all the nodes have already exited
                 process.stdin.write(bytes(len(nodes)))
     finally:
         with (
-            open(complaints, "rb") as told,
+            open(complaints, "rb") as errors,
             open(log, "ab", opener=partial(os.open, mode=0o640)) as output,
         ):
-            told.seek(0)
-            output.write(told.read())
+            errors.seek(0)
+            output.write(errors.read())
 
 
 def is_running(process: Process) -> bool:

@@ -11,7 +11,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, gather_only
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.versions import note_versions
+from ctl.execute.local.versions import record_versions
 from ctl.plan.create import meet_command
 from ctl.plan.findings.nodes import moved
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting, first_unmet
@@ -49,7 +49,7 @@ async def start_nodes(
                     await trio.sleep(LOOK_EVERY_S)
                     looked = await gather_only(fleet, running, "replication")
                 snapshot = await gather(fleet, running)
-                note_versions(cluster, snapshot, on_event)
+                record_versions(cluster, snapshot, on_event)
                 return snapshot
     except trio.TooSlowError:
         raise CtlError(

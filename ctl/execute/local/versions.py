@@ -43,7 +43,7 @@ def servers_of(snapshot: ClusterSnapshot) -> dict[Address, str]:
     return {member.address: member.server for member in snapshot.members if member.address and member.server}
 
 
-def note_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: OnEvent) -> LocalCluster:
+def record_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: OnEvent) -> LocalCluster:
     """Records what the nodes run now, reports any that ran something else, and returns the new record."""
     now = servers_of(snapshot)
     changed: dict[tuple[str, str], int] = {}

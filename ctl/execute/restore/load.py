@@ -22,7 +22,7 @@ import trio
 from ctl.errors import CtlError
 from ctl.execute.backup.rdb import Cutter, Entry, Item, Library, functions_payload
 from ctl.execute.call import call_each
-from ctl.execute.fleet import telling
+from ctl.execute.fleet import primary_exception
 from ctl.execute.lock import KEY
 from ctl.execute.refit import WAYS, Refits, is_unreadable, rewritten
 from ctl.execute.restore.routes import Answer, Routes
@@ -73,7 +73,7 @@ class Loader:
             async with trio.open_nursery() as self._nursery:
                 await self._fill(fill)
         except BaseExceptionGroup as group:
-            raise telling(group) from None
+            raise primary_exception(group) from None
         await self.routes.check_evictions()
 
     async def _fill(self, fill: Callable[[], Awaitable[None]]) -> None:
@@ -158,7 +158,9 @@ class Loader:
             if reply.code != "ERR" or "unknown command" in reply.text:
                 raise refused_key(entry.key, reply)
             why = reply.text.removeprefix("ERR ")
-            self.outcome.refuse(entry.db, entry.key, why if entry.kind in why else f"{why} ({entry.kind})")
+            self.outcome.record_refusal(
+                entry.db, entry.key, why if entry.kind in why else f"{why} ({entry.kind})"
+            )
             return False
         if again:
             return True
@@ -176,22 +178,22 @@ def _size_bytes(entry: Entry) -> int:
 def restore_command(entry: Entry, *, replace: bool) -> Command:
     """The command for `entry`. It replies OK; if the key exists and not `replace`, BUSYKEY (null for SET)."""
     if entry.string is not None:
-        words: Command = ("SET", entry.key, entry.string)
+        args: Command = ("SET", entry.key, entry.string)
         if not replace:
-            words += ("NX",)
+            args += ("NX",)
         if entry.expire_at_ms is not None:
-            words += ("PXAT", entry.expire_at_ms)
-        return words
-    words = ("RESTORE", entry.key, entry.expire_at_ms or 0, entry.payload)
+            args += ("PXAT", entry.expire_at_ms)
+        return args
+    args = ("RESTORE", entry.key, entry.expire_at_ms or 0, entry.payload)
     if replace:
-        words += ("REPLACE",)
+        args += ("REPLACE",)
     if entry.expire_at_ms is not None:
-        words += ("ABSTTL",)
+        args += ("ABSTTL",)
     if entry.idle_s is not None:
-        words += ("IDLETIME", entry.idle_s)
+        args += ("IDLETIME", entry.idle_s)
     if entry.freq is not None:
-        words += ("FREQ", entry.freq)
-    return words
+        args += ("FREQ", entry.freq)
+    return args
 
 
 def refused_key(key: bytes, reply: ReplyError) -> CtlError:
@@ -220,8 +222,8 @@ class Functions:
                 return
             self._known.add(library.record)
             policy = "REPLACE" if self._existing == "replace" else "APPEND"
-            words = ("FUNCTION", "RESTORE", functions_payload([library]), policy)
-            answers = await call_each(self._routes.fleet, self._routes.primaries, words)
+            args = ("FUNCTION", "RESTORE", functions_payload([library]), policy)
+            answers = await call_each(self._routes.fleet, self._routes.primaries, args)
             there = {
                 answer.node: answer.reply.text.removeprefix("ERR ")
                 for answer in answers

@@ -19,7 +19,7 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.gather import gather, refused
-from ctl.execute.slots.room import EvictionWatch
+from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SLOT_COUNT
@@ -39,7 +39,7 @@ class Answer(NamedTuple):
 
 
 class Routes:
-    """`guard` is called before anything is sent, and raises if ctl may no longer make changes. Unless
+    """`check_lock` is called before anything is sent, and raises if ctl may no longer make changes. Unless
     `may_evict`, nothing is sent to a node that would evict keys to make room for it.
     """
 
@@ -47,13 +47,13 @@ class Routes:
         self,
         fleet: Fleet,
         snapshot: ClusterSnapshot,
-        guard: Callable[[], None],
+        check_lock: Callable[[], None],
         *,
         patience_s: float = PATIENCE_S,
         may_evict: bool = True,
     ) -> None:
         self.fleet = fleet
-        self._guard = guard
+        self._check_lock = check_lock
         self._patience_s = patience_s
         self._watch = None if may_evict else EvictionWatch(fleet)
         self._seeds = tuple(view.address for view in snapshot.views)
@@ -117,7 +117,7 @@ class Routes:
         db: int,
     ) -> None:
         """Adds each command's answer to `results`, or the reason to resend it (empty after MOVED)."""
-        self._guard()
+        self._check_lock()
         some = [commands[number] for number in numbers]
         if self._watch is not None:
             await self._watch.check(node, some)

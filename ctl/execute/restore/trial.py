@@ -28,7 +28,7 @@ import trio
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
 from ctl.execute.backup.rdb import Cutter, Entry
 from ctl.execute.backup.take import Meter
-from ctl.execute.fleet import Credentials, Fleet, concurrently, telling
+from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, render
@@ -48,7 +48,7 @@ PORTS = Use(20_000, "--base-port", has_bus=True)
 """Away from the usual node ports, since other nodes may be about to start there."""
 START_TIMEOUT_S = 60.0
 ANSWER_TIMEOUT_S = 600.0
-SETTLE_S = 5.0
+EXPIRY_GRACE_S = 5.0
 """Hash fields may expire on one node a moment earlier than on the other."""
 BATCH_KEYS = 500
 STRING_BYTES = 1 << 14
@@ -71,7 +71,7 @@ async def try_restore(
     """Returns the number of keys compared. Raises BackupError if the backup is at fault, or another CtlError
     if the test cannot run here.
     """
-    _refuse_without_memory(manifest)
+    _require_memory(manifest)
     compared = 0
     for number, shard in enumerate(manifest.shards, 1):
         shard_of = f"shard {number} of {len(manifest.shards)}"
@@ -93,7 +93,7 @@ async def _restore(
         try:
             outcome = await restore(into, directory, part, on_progress)
         except BaseExceptionGroup as group:
-            raise telling(group) from None
+            raise primary_exception(group) from None
     except (UnreachableError, StoppedByUserError):
         raise
     except CtlError as error:
@@ -108,7 +108,7 @@ def _titled(on_progress: Callable[[Transfer], None], title: str) -> Callable[[Tr
     return lambda transfer: on_progress(replace(transfer, title=title))
 
 
-def _refuse_without_memory(manifest: Manifest) -> None:
+def _require_memory(manifest: Manifest) -> None:
     """Raises CtlError if memory is short: running out could kill a node that others depend on."""
     needed = 2 * max((each.size_bytes + KEY_BYTES * each.keys for each in manifest.shards), default=0)
     free = free_bytes()
@@ -245,7 +245,7 @@ async def _compare(path: Path, shard: Shard, pair: Pair, meter: Meter) -> int:
 
 
 async def _compare_batch(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> None:
-    deadline = trio.current_time() + SETTLE_S
+    deadline = trio.current_time() + EXPIRY_GRACE_S
     while entries := await _different(fleet, pair, entries):
         if trio.current_time() > deadline:
             name, number = name_of(entries[0].key), len(entries)
@@ -272,13 +272,13 @@ async def _unlike(
 ) -> list[Entry]:
     if not entries:
         return []
-    told: dict[Address, Sequence[Reply]] = {}
+    replies: dict[Address, Sequence[Reply]] = {}
 
     async def one(node: Address) -> None:
-        told[node] = await ask(node)
+        replies[node] = await ask(node)
 
     await concurrently(partial(one, node) for node in (pair.loaded, pair.restored))
-    pairs = zip(entries, told[pair.loaded], told[pair.restored], strict=True)
+    pairs = zip(entries, replies[pair.loaded], replies[pair.restored], strict=True)
     return [entry for entry, loaded, restored in pairs if loaded != restored]
 
 

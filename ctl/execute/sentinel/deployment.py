@@ -106,14 +106,14 @@ class WatchedDeployment(Deployment):
                         "Give it again, in SHOAL_NEW_PASSWORD.",
                     )
                 since_s = trio.current_time()
-                if not await self._tell(view.address, name, password):
+                if not await self._set_auth_pass(view.address, name, password):
                     return f"the sentinel {view.address} does not answer"
                 self._renewed[view.sentinel_id] = (hash_of(password), since_s)
             if not await self._is_back(view.address, name, since_s):
                 return f"the sentinel {view.address} has not reached the primary again yet"
         return ""
 
-    async def _tell(self, sentinel: Address, name: str, password: str) -> bool:
+    async def _set_auth_pass(self, sentinel: Address, name: str, password: str) -> bool:
         """Sets auth-pass, which the sentinel saves itself. False if it is unreachable; raises CtlError if it
         refuses.
         """

@@ -8,10 +8,10 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.failover import PROBE_START_S, FailoverReport, Probe
-from ctl.execute.fleet import telling
+from ctl.execute.fleet import primary_exception
 from ctl.execute.gather import refused
+from ctl.execute.sentinel.convergence import LOOK_EVERY_S, wait_for_convergence
 from ctl.execute.sentinel.gather import Party
-from ctl.execute.sentinel.settle import LOOK_EVERY_S, until_settled
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinels import SentinelSnapshot, SentinelView
 from ctl.snapshot import Address
@@ -58,10 +58,10 @@ async def fail_over(
             promotions.append(await _promote(party, snapshot, probe, on_event, timeout_s))
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        told = telling(group)
-        if isinstance(told, LinkError):  # from the sentinel that was asked
-            raise UnreachableError(str(told), "Try again: another sentinel may lead.") from None
-        raise told from None
+        cause = primary_exception(group)
+        if isinstance(cause, LinkError):  # from the sentinel that was asked
+            raise UnreachableError(str(cause), "Try again: another sentinel may lead.") from None
+        raise cause from None
     return promotions[0]
 
 
@@ -79,18 +79,18 @@ async def _promote(
     try:
         await party.sentinels.call(leader, "SENTINEL", "FAILOVER", snapshot.name)
     except ReplyError as error:
-        told = refused(leader, "SENTINEL FAILOVER", error)
-        raise CtlError(told.text, HINTS.get(error.code, told.hint)) from error
+        refusal = refused(leader, "SENTINEL FAILOVER", error)
+        raise CtlError(refusal.text, HINTS.get(error.code, refusal.hint)) from error
     promoted = await _until_replaced(party, snapshot, leader, on_event, deadline_s, timeout_s)
     promoted_s = trio.current_time()
-    await until_settled(
+    await wait_for_convergence(
         party,
         on_event,
         servers=len(snapshot.servers.views),
         sentinels=snapshot.sentinel_count - len(snapshot.silent),
         timeout_s=deadline_s - promoted_s,
     )
-    settled_s = trio.current_time()
+    converged_s = trio.current_time()
     with trio.move_on_at(deadline_s):
         await probe.wrote_since(promoted_s)
     on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
@@ -98,7 +98,7 @@ async def _promote(
         promoted,
         FailoverReport(
             promoted_ms=round((promoted_s - began_s) * 1000),
-            settled_ms=round((settled_s - began_s) * 1000),
+            settled_ms=round((converged_s - began_s) * 1000),
             writes_refused_ms=round(probe.longest_gap_s * 1000),
         ),
     )

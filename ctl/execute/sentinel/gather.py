@@ -97,8 +97,8 @@ class Party:
             return names[0]
         raise no_sentinel_answers(silent)
 
-    async def _call(self, address: Address, *words: str) -> Reply:
-        return await self.sentinels.call(address, "SENTINEL", *words)
+    async def _call(self, address: Address, *args: str) -> Reply:
+        return await self.sentinels.call(address, "SENTINEL", *args)
 
     async def _ask_sentinels(self, name: str) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:
         views: dict[str, SentinelView] = {}
@@ -146,10 +146,10 @@ async def info_of(servers: Fleet, address: Address) -> Fields:
     connections when they change its role. Raises LinkError, ReplyError.
     """
     try:
-        told = await servers.call(address, "INFO")
+        info_reply = await servers.call(address, "INFO")
     except ConnectionLost:
-        told = await servers.call(address, "INFO")
-    return parse_info(_text(told))
+        info_reply = await servers.call(address, "INFO")
+    return parse_info(_text(info_reply))
 
 
 async def ask_sentinel(fleet: Fleet, address: Address, name: str) -> SentinelView:
@@ -200,8 +200,8 @@ def _all_fields(reply: Reply) -> Iterable[dict[str, str]]:
 
 
 def _fields(reply: Reply) -> dict[str, str]:
-    words = [_text(word) for word in reply] if isinstance(reply, list) else []
-    return dict(zip(words[::2], words[1::2], strict=True))
+    items = [_text(item) for item in reply] if isinstance(reply, list) else []
+    return dict(zip(items[::2], items[1::2], strict=True))
 
 
 def _text(reply: Reply) -> str:

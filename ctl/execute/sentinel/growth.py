@@ -14,10 +14,10 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.growth import common_directives, copy_users, end_node, next_port, pattern
 from ctl.execute.local.keep import keep
 from ctl.execute.local.node_conf import Watching, quoted, render_sentinel, render_server
+from ctl.execute.sentinel.convergence import wait_for_convergence
 from ctl.execute.sentinel.gather import NOT_ONE, Party, ask_sentinel, reason_of
-from ctl.execute.sentinel.settle import until_settled
 from ctl.execute.users import give_users, shared_users
-from ctl.plan.sentinel.membership import AlreadyThereError, Leaver, refuse_unless_free
+from ctl.plan.sentinel.membership import AlreadyThereError, Leaver, require_unused
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinels import SentinelSnapshot
 from ctl.snapshot import Address, parse_info, server_name
@@ -30,15 +30,15 @@ TAKEN = "Duplicate master name"
 
 def watching_of(snapshot: SentinelSnapshot) -> Watching:
     """The existing sentinels' settings for the primary, to give to a new sentinel."""
-    told = next(view.primary for view in snapshot.sentinels if view.primary)
+    reported = next(view.primary for view in snapshot.sentinels if view.primary)
     assert snapshot.primary.address is not None, "sentinels know where it is"
     return Watching(
         snapshot.name,
         snapshot.primary.address,
         snapshot.quorum,
-        int(told["down-after-milliseconds"]),
-        int(told["failover-timeout"]),
-        int(told["parallel-syncs"]),
+        int(reported["down-after-milliseconds"]),
+        int(reported["failover-timeout"]),
+        int(reported["parallel-syncs"]),
     )
 
 
@@ -78,7 +78,7 @@ async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *,
         fleet, commands = party.sentinels, _watch_commands(watching, party.watch.server_credentials.password)
     else:
         fleet = party.servers
-        refuse_unless_free(snapshot, address, await _info(fleet, address))
+        require_unused(snapshot, address, await _info(fleet, address))
         primary = watching.primary
         password = party.watch.server_credentials.password
         commands = [("CONFIG", "SET", "masterauth", password)] if password else []
@@ -92,7 +92,7 @@ async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *,
                     f"{address} {NOT_ONE}", "Without --sentinel it becomes a replica."
                 ) from error
             if TAKEN in error.text:
-                raise await _told_already(party, snapshot, address) from error
+                raise await _already_monitoring(party, snapshot, address) from error
             raise refused(address, " ".join(command[:2]), error) from error
         except LinkError as error:
             raise UnreachableError(str(error)) from error
@@ -102,7 +102,7 @@ async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *,
         await fleet.pipeline(address, [("CONFIG", "REWRITE")])
 
 
-async def _told_already(party: Party, snapshot: SentinelSnapshot, address: Address) -> CtlError:
+async def _already_monitoring(party: Party, snapshot: SentinelSnapshot, address: Address) -> CtlError:
     """The error for a sentinel that already monitors a primary of this name."""
     there = await ask_sentinel(party.sentinels, address, snapshot.name)
     if there.sentinel_id in {view.sentinel_id for view in snapshot.sentinels}:
@@ -151,7 +151,7 @@ async def until_joined(
     title = "wait until all sentinels know it"
     on_event(StageStarted(title))
     began_s = trio.current_time()
-    snapshot = await until_settled(
+    snapshot = await wait_for_convergence(
         party,
         on_event,
         servers=len(before.servers.views) + (not is_sentinel),

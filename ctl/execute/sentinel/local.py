@@ -10,15 +10,15 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, UsageError
-from ctl.execute.create import choose_ports, credentials_of, ip_of, or_give_up, refuse_existing
+from ctl.execute.create import choose_ports, credentials_of, ip_of, or_give_up, require_unused_directory
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, Watching, render_sentinel, render_server
-from ctl.execute.local.versions import note_versions
+from ctl.execute.local.versions import record_versions
+from ctl.execute.sentinel.convergence import LOOK_EVERY_S, wait_for_convergence
 from ctl.execute.sentinel.gather import Watch
-from ctl.execute.sentinel.settle import LOOK_EVERY_S, until_settled
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinels import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
@@ -57,7 +57,7 @@ async def create_watched(
     `ctl.execute.create`.
     """
     host = await ip_of(spec.host)
-    refuse_existing(spec.directory)
+    require_unused_directory(spec.directory)
     servers = choose_ports(host, spec.base_port, spec.replicas + 1, ports.SERVERS, on_event)
     sentinels = choose_ports(host, spec.sentinel_port, spec.sentinels, ports.SENTINELS, on_event)
     if set(servers) & set(sentinels):
@@ -130,7 +130,7 @@ async def start_watched(
     began_s = trio.current_time()
     on_event(StageStarted("agree"))
     async with watch_of(cluster).party() as party:
-        snapshot = await until_settled(
+        snapshot = await wait_for_convergence(
             party,
             on_event,
             servers=sum(not node.is_sentinel for node in running),
@@ -138,7 +138,7 @@ async def start_watched(
             timeout_s=deadline_s - began_s,
         )
     on_event(StageDone("agree", round((trio.current_time() - began_s) * 1000)))
-    return note_versions(cluster, snapshot.servers, on_event), snapshot
+    return record_versions(cluster, snapshot.servers, on_event), snapshot
 
 
 async def _launch(

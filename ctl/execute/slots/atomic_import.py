@@ -48,7 +48,7 @@ async def tasks(fleet: Fleet, node: Address, *which: str, operation: str = "impo
     """The "import" or "migrate" tasks of `node`. Raises ReplyError, LinkError."""
     reply = await fleet.call(node, "CLUSTER", "MIGRATION", "STATUS", *(which or ("ALL",)))
     assert isinstance(reply, list), reply
-    told = [fields_of(entry) for entry in reply]
+    parsed = [fields_of(entry) for entry in reply]
     return [
         Job(
             fields["id"],
@@ -59,7 +59,7 @@ async def tasks(fleet: Fleet, node: Address, *which: str, operation: str = "impo
             None,
             int(fields["retries"]),
         )
-        for fields in told
+        for fields in parsed
         if fields["operation"] == operation
     ]
 
@@ -84,7 +84,7 @@ class ImportMover(AtomicMover):
         return [job for job in jobs if job.state != "failed" or await self._cancel(target, job)]
 
     async def _cancel(self, target: Address, job: Job) -> bool:
-        self._guard()
+        self._check_lock()
         return bool(await self._fleet.call(target, "CLUSTER", "MIGRATION", "CANCEL", "ID", job.name))
 
     async def _run(self, route: Route, slots: SlotSet) -> Job:
@@ -93,11 +93,11 @@ class ImportMover(AtomicMover):
         return await self._ended(route, await self._begin(route, slots))
 
     async def _begin(self, route: Route, slots: SlotSet) -> str:
-        words: Sequence[int] = [number for pair in slots.ranges() for number in pair]
+        bounds: Sequence[int] = [number for pair in slots.ranges() for number in pair]
         while True:
-            self._guard()
+            self._check_lock()
             try:
-                name = await self._fleet.call(route.target, "CLUSTER", "MIGRATION", "IMPORT", *words)
+                name = await self._fleet.call(route.target, "CLUSTER", "MIGRATION", "IMPORT", *bounds)
             except ReplyError as error:
                 if BUSY not in str(error):
                     raise refused(route.target, "CLUSTER MIGRATION IMPORT", error) from error
@@ -109,10 +109,10 @@ class ImportMover(AtomicMover):
     async def _ended(self, route: Route, name: str) -> Job:
         given_up: Job | None = None  # cancelling a task replaces its message
         while True:
-            told = await tasks(self._fleet, route.target, "ID", name)
-            if not told:
+            matches = await tasks(self._fleet, route.target, "ID", name)
+            if not matches:
                 raise CtlError(f"{route.target} no longer lists the migration that it started")
-            job = told[0]
+            job = matches[0]
             if job.state == "completed":
                 return job._replace(state="success")
             if job.state == "canceled":

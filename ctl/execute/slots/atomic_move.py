@@ -22,7 +22,7 @@ from ctl.execute.databases import require_databases
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, refused
 from ctl.execute.slots.slot_move import Moved, Route
-from ctl.plan.room import REMEDY
+from ctl.plan.capacity import REMEDY
 from ctl.snapshot import Address
 from ctl.text import slots_named
 from gossip.slots import SlotSet
@@ -96,13 +96,13 @@ def with_cause(job: Job, other_end: Address, message: str) -> Job:
 def fields_of(entry: Reply) -> dict[str, str]:
     """Turns a flat list of names and values into a dict."""
     assert isinstance(entry, list), entry
-    words = [word.decode() if isinstance(word, bytes) else str(word) for word in entry]
-    return dict(zip(words[::2], words[1::2], strict=True))
+    items = [item.decode() if isinstance(item, bytes) else str(item) for item in entry]
+    return dict(zip(items[::2], items[1::2], strict=True))
 
 
 def slots_of(text: str) -> SlotSet:
     """Parses text such as `0-5 7`."""
-    pairs = (word.partition("-") for word in text.split())
+    pairs = (part.partition("-") for part in text.split())
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
@@ -119,18 +119,18 @@ def _job(fields: dict[str, str]) -> Job:
 
 
 class AtomicMover:
-    """Moves groups of slots, one job per group. `guard` and `on_moved` are as for `slot_move.Mover`."""
+    """Moves groups of slots, one job per group. `check_lock` and `on_moved` are as for `slot_move.Mover`."""
 
     def __init__(
         self,
         fleet: Fleet,
         on_moved: Callable[[Moved], None] = lambda _: None,
         *,
-        guard: Callable[[], None],
+        check_lock: Callable[[], None],
     ) -> None:
         self._fleet = fleet
         self._on_moved = on_moved
-        self._guard = guard
+        self._check_lock = check_lock
 
     async def move(self, route: Route, slots: Sequence[int]) -> None:
         """Moves `slots`, atomically for clients. Raises CtlError if the nodes give up, UnreachableError.
@@ -168,7 +168,7 @@ class AtomicMover:
         """
         running = [job for job in await exports(self._fleet, source) if not job.ended]
         if cancel and running and not any(job.slots - slots for job in running):
-            self._guard()
+            self._check_lock()
             await self._fleet.call(source, "CLUSTER", "CANCELSLOTMIGRATIONS")
         while any(not job.ended and job.slots & slots for job in await exports(self._fleet, source)):
             await trio.sleep(LOOK_EVERY_S)
@@ -186,11 +186,11 @@ class AtomicMover:
         if running:
             return await self._ended(route, running[0].name)
         known = {job.name for job in jobs}
-        self._guard()
-        words: list[int] = [number for pair in slots.ranges() for number in pair]
+        self._check_lock()
+        bounds: list[int] = [number for pair in slots.ranges() for number in pair]
         try:
             await self._fleet.call(
-                route.source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *words, "NODE", route.target_id
+                route.source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *bounds, "NODE", route.target_id
             )
         except ReplyError as error:
             raise refused(route.source, "CLUSTER MIGRATESLOTS", error) from error

@@ -72,8 +72,8 @@ def _address(snapshot: ClusterSnapshot, node: str) -> Address:
 
 async def count_keys(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int, int]:
     """The key count of each slot, over all databases. Raises CtlError, LinkError."""
-    told = await slot_stats(fleet, address, slots) if len(slots) >= MANY_SLOTS else None
-    counts = {slot: told[slot]["key-count"] for slot in slots if slot in told} if told else {}
+    stats = await slot_stats(fleet, address, slots) if len(slots) >= MANY_SLOTS else None
+    counts = {slot: stats[slot]["key-count"] for slot in slots if slot in stats} if stats else {}
     ordered = [slot for slot in slots if slot not in counts]
     for db in await filled_databases(fleet, address) if ordered else ():
         for start in range(0, len(ordered), COUNT_AT_ONCE):
@@ -139,8 +139,8 @@ async def mean_key_bytes(fleet: Fleet, address: Address, slots: Sequence[int]) -
         address, [("CLUSTER", "GETKEYSINSLOT", slot, SAMPLE_KEYS) for slot in chosen], db=db
     )
     keys = [key for reply in listed if isinstance(reply, list) for key in reply if isinstance(key, bytes)]
-    for words, size_of in ((("MEMORY", "USAGE"), _number), (("DUMP",), _length)):
-        replies = await fleet.pipeline(address, [(*words, key) for key in keys], db=db)
+    for args, size_of in ((("MEMORY", "USAGE"), _number), (("DUMP",), _length)):
+        replies = await fleet.pipeline(address, [(*args, key) for key in keys], db=db)
         sizes = [size for reply in replies if (size := size_of(reply)) is not None]
         if sizes:
             return sum(sizes) / len(sizes)

@@ -26,7 +26,7 @@ async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) ->
     If a node does not report memory, a slot's memory is its key count times the mean size of sampled keys.
     """
     loads: dict[int, float] = {}
-    told_by: dict[str, str] = {}
+    reporters: dict[str, str] = {}
     for member in snapshot.primaries:
         if member.view is None or not member.line.slots:
             continue
@@ -35,7 +35,7 @@ async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) ->
             name = _metric(stats, measure)
             if stats is not None and name is not None:
                 loads.update({slot: float(values[name]) for slot, values in stats.items()})
-                told_by.setdefault(name, member.name)
+                reporters.setdefault(name, member.name)
             elif measure == "ops":
                 raise CtlError(
                     f"{member.name} does not count operations by slot",
@@ -45,9 +45,9 @@ async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) ->
                 loads.update(await _counted(fleet, member.view.address, member.line.slots, measure))
         except LinkError as error:
             raise UnreachableError(str(error)) from error
-    if len(told_by) > 1:
+    if len(reporters) > 1:
         raise CtlError(
-            f"nodes use different metrics ({', '.join(f'{who}: {what}' for what, who in told_by.items())})",
+            f"nodes use different metrics ({', '.join(f'{who}: {what}' for what, who in reporters.items())})",
             "Use --by keys.",
         )
     return loads

@@ -21,9 +21,9 @@ from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
 from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed, groups, route_between
+from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import Progress
-from ctl.plan.room import may_evict
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -31,7 +31,7 @@ from gossip.slots import SlotSet
 ATOMIC_GROUP_SLOTS = 1024
 ATOMIC_GROUP_KEYS = 200_000
 GROUP_KEYS = 5_000
-TELL_EVERY_S = 0.1
+REPORT_EVERY_S = 0.1
 
 OnGroup = Callable[[Sequence[int]], None]
 
@@ -48,7 +48,7 @@ class Meter:
     ) -> None:
         self._totals = (slots, keys, size_bytes)
         self._started = trio.current_time()
-        self._told = 0.0
+        self._reported_at = 0.0
         self.slots = self.keys = self.size_bytes = 0
         self.atomic_slots = 0
         self.longest_pause_ms: float | None = None
@@ -70,8 +70,8 @@ class Meter:
         if moved.pause_ms is not None:
             self.longest_pause_ms = max(self.longest_pause_ms or 0.0, moved.pause_ms)
         now = trio.current_time()
-        if now - self._told >= TELL_EVERY_S or self.slots == self._totals[0]:
-            self._told = now
+        if now - self._reported_at >= REPORT_EVERY_S or self.slots == self._totals[0]:
+            self._reported_at = now
             self._on_progress(self.progress())
 
     def progress(self) -> Progress:
@@ -119,7 +119,7 @@ class Movers:
 
         def mover_for(on_moved: Callable[[Moved], None]) -> Mover:
             site = self._site
-            return Mover(site.fleet, primaries, site.credentials, on_moved, guard=site.guard)
+            return Mover(site.fleet, primaries, site.credentials, on_moved, check_lock=site.check_lock)
 
         mover = mover_for(self._meter.add)
         # In a rollback, a half-moved slot is first moved completely, and only the move back is counted.
@@ -177,7 +177,7 @@ class Movers:
             owner = self._site.primary(snapshot, move.source if self._backward else move.target)
         except UnreachableError:  # it has not joined yet, or became a replica when it had no slot left
             return move.slots
-        return move.slots - settled_slots(snapshot, move.slots, owner.node_id)
+        return move.slots - stable_slots(snapshot, move.slots, owner.node_id)
 
     async def _complete(
         self, snapshot: ClusterSnapshot, mover: Mover, move: Move, on_group: OnGroup
@@ -187,11 +187,11 @@ class Movers:
         """
         source, target = snapshot.member(move.source), snapshot.member(move.target)
         if target is not None and target.view is not None:
-            imports = ImportMover(self._site.fleet, guard=self._site.guard)
+            imports = ImportMover(self._site.fleet, check_lock=self._site.check_lock)
             if await knows_atomic(self._site.fleet, (target.view.address,), IMPORT):
                 await imports.finish(target.view.address, move.slots, cancel=self._backward)
         if source is not None and source.view is not None:
-            atomic = AtomicMover(self._site.fleet, guard=self._site.guard)
+            atomic = AtomicMover(self._site.fleet, check_lock=self._site.check_lock)
             if await knows_atomic(self._site.fleet, (source.view.address,)):
                 await atomic.finish(source.view.address, move.slots, cancel=self._backward)
         opened = move.slots & open_slots(snapshot)
@@ -220,7 +220,7 @@ class Movers:
         self, way: type[AtomicMover], route: Route, slots: SlotSet, on_group: OnGroup, key_bytes: float
     ) -> None:
         counts = await count_keys(self._site.fleet, route.source, slots)
-        mover = way(self._site.fleet, self._meter.add, guard=self._site.guard)
+        mover = way(self._site.fleet, self._meter.add, check_lock=self._site.check_lock)
         for group in grouped(slots, counts, ATOMIC_GROUP_SLOTS, ATOMIC_GROUP_KEYS):
             await trio.lowlevel.checkpoint()
             with trio.CancelScope(shield=True):
@@ -232,13 +232,13 @@ class Movers:
             self._meter.add(Moved(keys=keys, size_bytes=round(keys * key_bytes)))
 
 
-def settled_slots(snapshot: ClusterSnapshot, slots: SlotSet, owner: str) -> SlotSet:
+def stable_slots(snapshot: ClusterSnapshot, slots: SlotSet, owner: str) -> SlotSet:
     """The `slots` that all reachable primaries assign to `owner`, and that no node has open."""
-    settled = slots
+    agreed_slots = slots
     for view in snapshot.views:
         if view.myself.is_primary:
-            settled &= view.owners().get(owner, SlotSet())
-    return settled - open_slots(snapshot)
+            agreed_slots &= view.owners().get(owner, SlotSet())
+    return agreed_slots - open_slots(snapshot)
 
 
 def open_slots(snapshot: ClusterSnapshot) -> SlotSet:

@@ -63,7 +63,7 @@ SETSLOT_TRIES = 3
 SETSLOT_LANES = 16
 REPLICAS_TIMEOUT_MS = 2000
 NO_ANSWER = "NOREPLICAS"
-NO_ROOM = "Raise its maxmemory."
+OOM_HINT = "Raise its maxmemory."
 
 Command: TypeAlias = tuple[str | int | bytes, ...]
 
@@ -154,8 +154,8 @@ def groups(slots: Iterable[int], size: int = GROUP_SLOTS) -> Iterator[list[int]]
 class Mover:
     """Moves groups of slots. One `Mover` may move along several routes at the same time.
 
-    `primaries` are all primaries that must learn the new owner. `on_moved` receives progress reports. `guard`
-    is called before every change and raises if ctl must stop (its lock is lost).
+    `primaries` are all primaries that must learn the new owner. `on_moved` receives progress reports.
+    `check_lock` is called before every change and raises if ctl must stop (its lock is lost).
     """
 
     def __init__(
@@ -165,17 +165,17 @@ class Mover:
         credentials: Credentials,
         on_moved: Callable[[Moved], None] = lambda _: None,
         *,
-        guard: Callable[[], None],
+        check_lock: Callable[[], None],
     ) -> None:
         self._fleet = fleet
         self._primaries = tuple(primaries)
-        self._auth = auth_words(credentials)
+        self._auth = auth_args(credentials)
         self._on_moved = on_moved
-        self._guard = guard
+        self._check_lock = check_lock
         self._closing = trio.Lock()
         self._measures: dict[Address, bool] = {}
         self._in_slices: set[Address] = set()  # sources that MIGRATE does not block
-        self._tells_replicas: set[Address] = set()  # nodes on which SETSLOT may wait for replicas
+        self._propagates_setslot: set[Address] = set()  # nodes on which SETSLOT may wait for replicas
         self._waits_if_asked: set[Address] = set()  # those on which it does so only with a TIMEOUT
 
     async def move(
@@ -210,7 +210,7 @@ class Mover:
                 self._waits_if_asked.add(view.address)
             has_replicas = any(line.primary_id == view.myself.node_id for line in view.others)
             if has_replicas and view.info.get("server_name") in ("shoal", "valkey"):
-                self._tells_replicas.add(view.address)
+                self._propagates_setslot.add(view.address)
         at_source, at_target = source.myself.slots, target.myself.slots
         done = [slot for slot in slots if slot in at_target]
         ours = [slot for slot in slots if slot in at_source and slot not in at_target]
@@ -231,8 +231,8 @@ class Mover:
             while True:
                 source = await ask(self._fleet, route.source, "server")
                 target = await ask(self._fleet, route.target, "server")
-                told = (line.config_epoch for line in target.lines if line.node_id == route.source_id)
-                if source.myself.config_epoch in told:
+                epochs = (line.config_epoch for line in target.lines if line.node_id == route.source_id)
+                if source.myself.config_epoch in epochs:
                     return source, target
                 await trio.sleep(AGREE_EVERY_S)
         raise CtlError(
@@ -268,7 +268,7 @@ class Mover:
 
     async def _listed(self, source: Address, slots: Sequence[int]) -> Listed:
         """Some keys of each slot that has any, in each database."""
-        self._guard()
+        self._check_lock()
         listed: Listed = {}
         for db in await filled_databases(self._fleet, source):
             replies = await self._fleet.pipeline(
@@ -345,7 +345,7 @@ class Mover:
     async def _send_pipeline(
         self, route: Route, pipeline: Sequence[Batch], own_copies: bool, lane: int
     ) -> tuple[list[ReplyError], int]:
-        self._guard()
+        self._check_lock()
         replies = await self._fleet.pipeline(
             route.source,
             [self._migrate(route, batch) for batch in pipeline],
@@ -380,7 +380,7 @@ class Mover:
             for key in batch.keys:
                 if await self._differs(route, key, batch.db):
                     raise BothSidesError(route, batch.slot, key, batch.db)
-        self._guard()
+        self._check_lock()
         try:
             await self._fleet.call(
                 route.source,
@@ -442,13 +442,13 @@ class Mover:
         retry, it no longer waits for that replica.
         """
         for left in reversed(range(SETSLOT_TRIES)):
-            self._guard()
+            self._check_lock()
             failed = await self._setslot_all(node, wanted, unless, kept=kept)
             if not failed:
                 return
-            words, error = failed[0]
+            args, error = failed[0]
             if error.code != NO_ANSWER or not left:
-                raise refused(node, f"CLUSTER SETSLOT {words[0]!s} {words[1]!s}", error)
+                raise refused(node, f"CLUSTER SETSLOT {args[0]!s} {args[1]!s}", error)
 
     async def _setslot_all(
         self, node: Address, wanted: Sequence[Command], unless: str | None, *, kept: bool
@@ -459,13 +459,13 @@ class Mover:
         until = ("TIMEOUT", REPLICAS_TIMEOUT_MS) if asks else ()
 
         async def some(lane: int, share: Sequence[Command]) -> None:
-            commands = [("CLUSTER", "SETSLOT", *words, *until) for words in share]
+            commands = [("CLUSTER", "SETSLOT", *args, *until) for args in share]
             replies = await self._fleet.pipeline(node, commands, timeout_s=CALL_TIMEOUT_S, lane=lane)
-            for words, reply in zip(share, replies, strict=True):
+            for args, reply in zip(share, replies, strict=True):
                 if isinstance(reply, ReplyError) and not (unless and unless in reply.text):
-                    failed.append((words, reply))
+                    failed.append((args, reply))
 
-        waits = node in self._tells_replicas and (asks or node not in self._waits_if_asked)
+        waits = node in self._propagates_setslot and (asks or node not in self._waits_if_asked)
         lanes = SETSLOT_LANES if waits else 1
         shares = [wanted[lane::lanes] for lane in range(lanes)]
         await concurrently(partial(some, lane, share) for lane, share in enumerate(shares) if share)
@@ -497,11 +497,11 @@ def _passing(route: Route, error: ReplyError) -> ReplyError:
     if error.code in PASSING_ERRORS or inner.startswith(PASSING_ERRORS):
         return error
     if inner.startswith("OOM"):
-        raise CtlError(f"{route.target} refused keys from {route.source}: {inner}", NO_ROOM)
+        raise CtlError(f"{route.target} refused keys from {route.source}: {inner}", OOM_HINT)
     raise refused(route.source, f"to migrate to {route.reach}", error)
 
 
-def auth_words(credentials: Credentials) -> tuple[str, ...]:
+def auth_args(credentials: Credentials) -> tuple[str, ...]:
     if credentials.password is None:
         return ()
     if credentials.user is None:
@@ -542,8 +542,8 @@ async def agreed(
 def unheard(snapshot: ClusterSnapshot, owners: dict[str, SlotSet]) -> str | None:
     """A message about the first node that names another owner or has a slot open; None if all agree."""
     silent = [f"{where} does not answer: {why}" for where, why in snapshot.unreachable.items()]
-    own_words = (view.myself for view in snapshot.views)
-    epochs = {line.node_id: line.config_epoch for line in own_words if line.node_id in owners}
+    own_lines = (view.myself for view in snapshot.views)
+    epochs = {line.node_id: line.config_epoch for line in own_lines if line.node_id in owners}
     return first_unmet([*silent, *(_unheard_by(view, owners, epochs) for view in snapshot.views)])
 
 

@@ -9,7 +9,7 @@ from ctl.plan.findings.finding import Finding
 
 ADOPT = "Stop the copies, then make them a separate cluster: ctl cluster adopt-copy"
 
-TOLD_MAX = 6
+SHOWN_MAX = 6
 
 
 def copies(inspection: Inspection) -> Iterator[Finding]:
@@ -27,18 +27,18 @@ def copies(inspection: Inspection) -> Iterator[Finding]:
 
 def refused_copies(inspection: Inspection) -> Iterator[Finding]:
     snapshot = inspection.snapshot
-    seen = {place: node_id for view in snapshot.views for node_id, place in view.refused_copies}
+    seen = {address: node_id for view in snapshot.views for node_id, address in view.refused_copies}
     if not seen:
         return
-    told = []
-    for place, node_id in sorted(seen.items()):
+    phrases = []
+    for address, node_id in sorted(seen.items()):
         member = snapshot.member(node_id)
-        told.append(f"{place} (of {member.name if member else node_id[:8]})")
-    more = f" and {len(told) - TOLD_MAX} more" if len(told) > TOLD_MAX else ""
+        phrases.append(f"{address} (of {member.name if member else node_id[:8]})")
+    more = f" and {len(phrases) - SHOWN_MAX} more" if len(phrases) > SHOWN_MAX else ""
     yield Finding(
         "info",
         "refused-copies",
-        f"copies of live nodes were refused in the last hour: {', '.join(told[:TOLD_MAX])}{more}",
+        f"copies of live nodes were refused in the last hour: {', '.join(phrases[:SHOWN_MAX])}{more}",
         "They were started from copied files and have the IDs of these nodes. This cluster is unaffected.",
         tuple(sorted(set(seen.values()))),
         ADOPT,

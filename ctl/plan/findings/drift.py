@@ -32,7 +32,7 @@ GRAVE = re.compile(
     | protected-mode | timeout | maxclients""",
     re.VERBOSE,
 )
-OLD_WORDS = (("slave", "replica"), ("master", "primary"))
+OLD_TERMS = (("slave", "replica"), ("master", "primary"))
 LONGEST_VALUE = 40
 
 
@@ -61,7 +61,7 @@ def _kinds(inspection: Inspection) -> list[list[Member]]:
 
 def _is_alias(directive: str, config: Mapping[str, str]) -> bool:
     """Whether this is the old name of another directive that is listed as well."""
-    return any(old in directive and directive.replace(old, new) in config for old, new in OLD_WORDS)
+    return any(old in directive and directive.replace(old, new) in config for old, new in OLD_TERMS)
 
 
 def _differs(directive: str, values: Mapping[Member, str | None]) -> Finding:
@@ -132,15 +132,15 @@ def _drift(
     inspection: Inspection, pick: Callable[[NodeFacts], Mapping[str, str] | None]
 ) -> Iterator[tuple[str, list[Member], list[Member]]]:
     """(name, members that lack it, members with another definition) for each name that differs."""
-    told = {
+    reported = {
         member: named
         for member in inspection.snapshot.members
         if (named := pick(inspection.facts_of(member))) is not None
     }
-    for name in sorted({name for named in told.values() for name in named}):
-        present = {member.node_id: named.get(name) for member, named in told.items() if name in named}
+    for name in sorted({name for named in reported.values() for name in named}):
+        present = {member.node_id: named.get(name) for member, named in reported.items() if name in named}
         common = most_common(present)
-        missing = [member for member, named in told.items() if name not in named]
-        odd = [member for member, named in told.items() if name in named and named[name] != common]
+        missing = [member for member, named in reported.items() if name not in named]
+        odd = [member for member, named in reported.items() if name in named and named[name] != common]
         if missing or odd:
             yield name, missing, odd

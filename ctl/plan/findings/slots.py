@@ -188,12 +188,12 @@ def migrations(inspection: Inspection) -> Iterator[Finding]:
     """Unfinished atomic migrations, as reported by either end. Replicas are skipped: a replica of the target
     knows of the migration too, but not whose slots they are.
     """
-    told: set[str] = set()
+    reported: set[str] = set()
     for view in (view for view in inspection.snapshot.views if view.myself.is_primary):
         for job in inspection.facts_of(view).migrations or ():
-            if job.ended or job.name in told:
+            if job.ended or job.name in reported:
                 continue
-            told.add(job.name)
+            reported.add(job.name)
             ends = (inspection.snapshot.member(job.source_id), inspection.snapshot.member(job.target_id))
             source, target = (end.name if end else "an unknown node" for end in ends)
             healthy = all(end is not None and end.healthy for end in ends)

@@ -40,7 +40,7 @@ def check(snapshot: SentinelSnapshot, inspection: Inspection | None = None) -> l
 def diagnose(snapshot: SentinelSnapshot, examination: Examination) -> list[Finding]:
     """The production checklist: the servers' settings and load, and whether they would survive a failure."""
     looks = (look for look in LOOKS if look is not full_coverage)
-    of_servers = (in_own_words(each) for look in looks for each in look(examination))
+    of_servers = (for_standalone(each) for look in looks for each in look(examination))
     return _sorted([*check(snapshot, examination.inspection), *of_servers])
 
 
@@ -48,7 +48,7 @@ def _sorted(findings: Iterator[Finding] | Sequence[Finding]) -> list[Finding]:
     return sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
 
 
-def in_own_words(finding: Finding) -> Finding:
+def for_standalone(finding: Finding) -> Finding:
     """Replaces cluster commands in the finding's action with their equivalents for standalone servers."""
     action = finding.action
     if " or more shards" in action:
@@ -67,7 +67,7 @@ def in_own_words(finding: Finding) -> Finding:
 
 
 def _of_replication(snapshot: SentinelSnapshot, inspection: Inspection) -> Iterator[Finding]:
-    yield from map(in_own_words, logins.refused_logins(inspection))
+    yield from map(for_standalone, logins.refused_logins(inspection))
     looks = (replication.replication_links, streams.stream_errors, replication.replica_lag)
     for found in chain.from_iterable(look(inspection) for look in looks):
         if found.code == "link-down" and not snapshot.primary.reachable:
@@ -256,9 +256,9 @@ def disagreement(snapshot: SentinelSnapshot) -> Iterator[Finding]:
                 action="This settles within seconds. If it persists, the sentinel cannot reach the primary.",
             )
     for name in SETTINGS:
-        told = {str(view.address): view.primary.get(name, "") for view in watching}
-        if len(set(told.values())) > 1:
-            listed = ", ".join(f"{value} at {address}" for address, value in told.items())
+        reported = {str(view.address): view.primary.get(name, "") for view in watching}
+        if len(set(reported.values())) > 1:
+            listed = ", ".join(f"{value} at {address}" for address, value in reported.items())
             yield Finding(
                 "warning",
                 "settings-drift",

@@ -65,7 +65,7 @@ def _find(snapshot: SentinelSnapshot, name: str) -> Leaver:
     return found[0]
 
 
-def refuse_unless_free(snapshot: SentinelSnapshot, address: Address, info: str) -> None:
+def require_unused(snapshot: SentinelSnapshot, address: Address, info: str) -> None:
     """`info` is the INFO of a server that is to become a replica and lose its data. Raises PlanError."""
     known = {view.info.get("run_id") for view in snapshot.servers.views}
     fields = parse_info(info)

@@ -50,9 +50,9 @@ export class ChangeForm {
     }
     const { running, stopping, outcome } = look.doing;
     this.button.disabled = running !== null || this.planning;
-    const told = JSON.stringify([running, stopping, outcome]);
-    if (told === this.told) return;
-    this.told = told;
+    const signature = JSON.stringify([running, stopping, outcome]);
+    if (signature === this.signature) return;
+    this.signature = signature;
     if (running) {
       const stop = button("Stop", () => this.order("stop"));
       stop.disabled = stopping;
@@ -111,8 +111,8 @@ export class ChangeForm {
 
   async order(what, body = {}) {
     for (const each of this.plan.querySelectorAll("button")) each.disabled = true;
-    const told = await post(what, body);
-    if (told.error) this.plan.replaceChildren(...failed(told));
+    const response = await post(what, body);
+    if (response.error) this.plan.replaceChildren(...failed(response));
   }
 }
 

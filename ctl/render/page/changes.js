@@ -20,7 +20,7 @@ export function showChanges(list, look, order) {
   });
   if (look.trouble) items.push(make("li", { class: "bad" }, look.trouble));
   // Buttons keep the focus while nothing changes.
-  const told = items.map((item) => item.textContent + item.querySelector("progress")?.value).join();
-  if (list.dataset.told !== told) list.replaceChildren(...items);
-  list.dataset.told = told;
+  const signature = items.map((item) => item.textContent + item.querySelector("progress")?.value).join();
+  if (list.dataset.signature !== signature) list.replaceChildren(...items);
+  list.dataset.signature = signature;
 }

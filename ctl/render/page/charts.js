@@ -74,13 +74,13 @@ export class Charts {
     this.begin = Math.min(times[0], this.end - SHORTEST_S);
     this.at = this.pointed === null ? times.length - 1 : nearest(times, this.begin + this.pointed * (this.end - this.begin));
     for (const chart of this.charts) {
-      this.tell(chart);
+      this.updateCaption(chart);
       chart.drawing.change();
     }
   }
 
   // Shows the selected node's value, or else the highest.
-  tell({ field, title, words, canvas, note }) {
+  updateCaption({ field, title, words, canvas, note }) {
     const { nodes, bounds } = this.history;
     const id = nodes.has(this.chosen) ? this.chosen : bounds[field][this.at].leader;
     const value = nodes.get(id)?.[field][this.at] ?? null;

@@ -10,14 +10,14 @@ export function showFailovers(list, failovers) {
 
 function failover({ node, at_s, took_ms, phases }) {
   const start = phases[0].name === "asked for" ? "the request" : "the failure was noticed";
-  const whole = Math.max(1, phases.at(-1).ms);
+  const totalMs = Math.max(1, phases.at(-1).ms);
   const line = make("span", { class: "line", "aria-hidden": "true" });
   for (const phase of phases) {
     const mark = make("i", { title: `${phase.name}, ${millis(phase.ms)}: ${phase.text}` });
-    mark.style.left = `${(100 * phase.ms) / whole}%`;
+    mark.style.left = `${(100 * phase.ms) / totalMs}%`;
     line.append(mark);
   }
-  const told = phases.map((phase) =>
+  const phaseItems = phases.map((phase) =>
     make("li", { title: `${phase.node || "seen"}: ${phase.text}` }, make("b", {}, `${Math.round(phase.ms)}`), ` ${phase.name}`),
   );
   return make(
@@ -25,6 +25,6 @@ function failover({ node, at_s, took_ms, phases }) {
     {},
     make("p", {}, make("time", {}, clock(at_s)), ` ${node} was promoted, ${millis(took_ms)} after ${start}`),
     line,
-    make("ol", { class: "plain phases", "aria-label": `Milliseconds after ${start}` }, ...told),
+    make("ol", { class: "plain phases", "aria-label": `Milliseconds after ${start}` }, ...phaseItems),
   );
 }

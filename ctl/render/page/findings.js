@@ -45,14 +45,14 @@ export class Findings {
 function blank(open) {
   const [summary, details] = [make("summary"), make("details")];
   details.open = open;
-  return { summary, details, element: make("li", {}, details), told: null };
+  return { summary, details, element: make("li", {}, details), signature: null };
 }
 
 function fill(item, finding) {
   const { severity, text, explanation, action, advice } = finding;
-  const told = JSON.stringify([severity, text, explanation, action, advice]);
-  if (item.told === told) return;
-  item.told = told;
+  const signature = JSON.stringify([severity, text, explanation, action, advice]);
+  if (item.signature === signature) return;
+  item.signature = signature;
   item.summary.replaceChildren(make("b", { class: advice ? "" : TONES[severity] }, advice ? "Advice" : MARKS[severity]), " ", text);
   const more = [explanation ? [explanation] : [], action ? commandsIn(action) : []].filter((parts) => parts.length);
   arrange(item.details, [item.summary, ...more.map((parts) => make("p", {}, ...parts))]);

@@ -108,8 +108,8 @@ function fill(row) {
   set(cells[MEMORY], { title: figures.memory_max_bytes ? `of ${bytes(figures.memory_max_bytes)}` : "" });
   const tint = colour(node.id);
   if (row.tint !== tint) element.style.setProperty("--shard", (row.tint = tint));
-  const told = row.skipped ? COLUMNS.slice(0, FOUND_BY) : COLUMNS;
-  told.forEach(([, text], at) => set(cells[at], { textContent: text(row) }));
+  const shownColumns = row.skipped ? COLUMNS.slice(0, FOUND_BY) : COLUMNS;
+  shownColumns.forEach(([, text], at) => set(cells[at], { textContent: text(row) }));
   for (const at of CUT) set(cells[at], { title: cells[at].textContent });
 }
 

@@ -39,7 +39,7 @@ export class SlotBand {
       else if (now - this.moved[slot] > GLOW_MS) this.moved[slot] = 0;
     }
     if (changed) this.drawing.change();
-    this.tell();
+    this.updateCaption();
   }
 
   paint(pen, width, height) {
@@ -68,7 +68,7 @@ export class SlotBand {
     if (slot === this.cursor) return;
     this.cursor = slot;
     this.drawing.change();
-    this.tell();
+    this.updateCaption();
   }
 
   // Arrows go to the next slot, Page Up and Page Down to where the owner changes.
@@ -95,7 +95,7 @@ export class SlotBand {
     return slot;
   }
 
-  tell() {
+  updateCaption() {
     const slot = this.cursor;
     const owner = slot === null ? null : this.owners[slot];
     const words = slot === null ? "" : `slot ${slot}: ${owner === null ? "no owner" : this.names.get(owner)}${this.open[slot] ? ", open" : ""}`;

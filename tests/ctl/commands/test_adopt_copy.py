@@ -37,7 +37,7 @@ def copy(original: Any, tmp_path: Path) -> Iterator[Any]:
         copy("destroy", "--yes", "--timeout", "0.5")
 
 
-def places(cluster: Any) -> dict[str, str]:
+def addresses_by_id(cluster: Any) -> dict[str, str]:
     """Address by id, as the nodes know each other."""
     return {node["id"]: node["address"] for node in cluster.json("status")["nodes"]}
 
@@ -74,7 +74,7 @@ def test_destroying_a_copy_leaves_the_original(original: Any, copy: Any) -> None
 def test_an_adopted_copy_is_a_cluster_of_its_own(
     original: Any, copy: Any, free_run: Callable[[int], int]
 ) -> None:
-    warned, before = said(original), places(original)
+    warned, before = said(original), addresses_by_id(original)
     ids = set(before)
     adopted = copy.json("adopt-copy", "--base-port", str(free_run(4)), "--yes")["adopted"]
     assert {node["former_id"] for node in adopted} == ids
@@ -88,7 +88,7 @@ def test_an_adopted_copy_is_a_cluster_of_its_own(
         client.set("key:0", "staging")
     with RedisCluster(host="127.0.0.1", port=original.cluster.nodes[0].port) as client:
         assert client.get("key:0") == b"0"
-    assert places(original) == before
+    assert addresses_by_id(original) == before
     assert said(original) == warned
     copy("stop")
     assert len(original.cluster.running) == 4

@@ -107,15 +107,15 @@ def test_options_that_would_say_nothing_are_refused(source: Any, tmp_path: Path)
 
 
 def test_nodes_are_told_of_the_last_good_one(source: Any, tmp_path: Path) -> None:
-    """And `status` tells how old that is; a failure or a backup by hand changes nothing about it."""
+    """And `status` reports how old that is; a failure or a backup by hand changes nothing about it."""
     folder = tmp_path / "backups"
     made = source.json("backup", str(folder), "--keep-last", "5", "--max-age", "1s")
     at_s = made["started_ms"] // 1000
     source("backup", str(tmp_path / "by-hand"))
     source("backup", str(folder), "--keep-last", "5", "--store-with", "false", status=1)
     wait_until(lambda: source.json("status")["last_backup"]["too_old"], "a second has passed")
-    told = source.json("status")
-    assert (told["last_backup"]["at_s"], told["last_backup"]["max_age_s"]) == (at_s, 1)
+    document = source.json("status")
+    assert (document["last_backup"]["at_s"], document["last_backup"]["max_age_s"]) == (at_s, 1)
     assert "the last good backup is" in source("check", status=1)
     listed = ("backup", "--list", str(folder), "--max-age", "1s")
     wait_until(lambda: "is too old" in source(*listed, status=None), "a second has passed")

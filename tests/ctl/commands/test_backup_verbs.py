@@ -439,11 +439,11 @@ def test_writes_are_followed_until_the_cut_over(
     followed = threading.Event()
     cut_over = import_live._cut_over
 
-    async def cut_over_late(*words: Any) -> None:
+    async def cut_over_late(*args: Any) -> None:
         """Only when commands of each kind were written while ctl followed."""
         followed.set()
         await wait_until_async(lambda: ended.is_set() or not writer.is_alive() or written.is_set())
-        await cut_over(*words)
+        await cut_over(*args)
 
     monkeypatch.setattr(import_live, "_cut_over", cut_over_late)
     written = threading.Event()

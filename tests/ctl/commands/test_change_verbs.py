@@ -139,8 +139,8 @@ def test_mistakes_are_told_before_anything_is_changed(made: Any) -> None:
         (("--from", second, "--to", first, "--slot", "16383"), 1, "does not belong to the given sources"),
         (("--from", "all", "--to", first, "--slots", "5"), 2, "Add --yes"),
     ]
-    for words, status, text in refusals:
-        assert text in made("reshard", *words, status=status)
+    for args, status, text in refusals:
+        assert text in made("reshard", *args, status=status)
     assert slot_counts(made) == before
     assert "nothing is unfinished" in made("resume")
 
@@ -148,8 +148,8 @@ def test_mistakes_are_told_before_anything_is_changed(made: Any) -> None:
 def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     first, second, *_ = ports(made)
     plan = tmp_path / "plan.json"
-    words = ("--from", str(second), "--to", str(first), "--slots", "20")
-    assert "written to" in made("reshard", *words, "--out", str(plan))
+    args = ("--from", str(second), "--to", str(first), "--slots", "20")
+    assert "written to" in made("reshard", *args, "--out", str(plan))
     assert plan.stat().st_mode & 0o777 == 0o600
     damaged = tmp_path / "damaged.json"
     damaged.write_text(plan.read_text().replace('"reshard"', '"rehash"'))
@@ -193,8 +193,8 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     assert {reply[1] for reply in replies.values()} == {"77"}
     assert "nothing is unfinished" in made("resume")
     assert "has no value" in made("set-config", "--yes", "maxmemory", status=2)
-    for words, typed in ((("requirepass", "secret"), ""), (("--stdin", "requirepass"), "secret\n")):
-        masked = made("set-config", *words, "--dry-run", typed=typed)
+    for args, typed in ((("requirepass", "secret"), ""), (("--stdin", "requirepass"), "secret\n")):
+        masked = made("set-config", *args, "--dry-run", typed=typed)
         assert "requirepass '***'" in masked
         assert "secret" not in masked
     made("set-config", "--yes", "--stdin", "hash-max-listpack-entries", typed="79\n")
@@ -205,13 +205,13 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
 def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_redis: Any) -> None:
     """Nodes take no names in CLUSTER MEET."""
     new = start_redis("--cluster-enabled", "yes").port
-    place = ["--addr", f"localhost:{ports(made)[0]}"]
-    made("add-node", f"localhost:{new}", *place, "--yes")
+    addr_option = ["--addr", f"localhost:{ports(made)[0]}"]
+    made("add-node", f"localhost:{new}", *addr_option, "--yes")
     assert len(made.json("nodes")) == 7
-    said = made("remove-node", str(new), *place, "--dry-run")
+    said = made("remove-node", str(new), *addr_option, "--dry-run")
     assert "no majority is left" not in said
-    made("reshard", "--from", str(ports(made)[0]), "--to", str(new), "--slots", "2", *place, "--yes")
-    removed = made("remove-node", str(new), *place, "--yes")  # it goes on to run, and knows nobody
+    made("reshard", "--from", str(ports(made)[0]), "--to", str(new), "--slots", "2", *addr_option, "--yes")
+    removed = made("remove-node", str(new), *addr_option, "--yes")  # it goes on to run, and knows nobody
     assert "all 6 nodes agree" in removed
     assert "2 primaries will be left" in made("remove-node", str(ports(made)[0]), "--dry-run")
 
@@ -254,7 +254,7 @@ def test_a_ctl_that_is_killed_is_resumed_or_rolled_back(made: Any) -> None:
     first, second, *_ = ports(made)
     for verb in ("resume", "rollback"):
         before = slot_counts(made)
-        words = (
+        args = (
             "reshard",
             "--yes",
             "--no-atomic",
@@ -265,7 +265,7 @@ def test_a_ctl_that_is_killed_is_resumed_or_rolled_back(made: Any) -> None:
             "--slots",
             "900",
         )
-        command = [sys.executable, "-c", SHORT_LEASE, "cluster", *words, "--dir", str(made.directory)]
+        command = [sys.executable, "-c", SHORT_LEASE, "cluster", *args, "--dir", str(made.directory)]
         with subprocess.Popen(
             command, cwd=ROOT, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         ) as process:

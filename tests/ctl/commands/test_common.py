@@ -20,7 +20,7 @@ from ctl.snapshot import Address
 def test_ctrl_c_is_heard_at_once_and_says_so_while_something_is_finished(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(common, "STOPPING_NOTED_S", 0.01)
+    monkeypatch.setattr(common, "STOPPING_NOTICE_S", 0.01)
 
     async def work() -> None:
         os.kill(os.getpid(), signal.SIGINT)

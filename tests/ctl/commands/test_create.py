@@ -206,9 +206,9 @@ def test_a_time_out_stops_what_was_started(
     assert "Allow more time" in text
     assert not ctl.cluster.running
     for verb in ("start", "status", "check"):
-        told = ctl(verb, status=1)
-        assert "was never finished: its creation failed" in told
-        assert "`ctl cluster create` starts again" in told
+        output = ctl(verb, status=1)
+        assert "was never finished: its creation failed" in output
+        assert "`ctl cluster create` starts again" in output
     assert "6 nodes removed" in ctl("destroy", "--yes")
 
 

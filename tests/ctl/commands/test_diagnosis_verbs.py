@@ -37,10 +37,10 @@ def codes(made: Any, *options: str, status: int) -> dict[str, str]:
 def test_explain_leads_from_the_key_to_the_node_that_has_it(made: Any, nodes: list[Redis]) -> None:
     owner = nodes[0]  # of slots 0 to 5460
     owner.set("bar", "x", px=100_000)
-    told = made.json("explain", "bar")
-    assert (told["kind"], told["slot"], told["owner"]) == ("key", 5061, owner.cluster("MYID"))
-    assert (told["type"], told["held_by"]) == ("string", told["owner"])
-    assert 0 < told["ttl_ms"] <= 100_000
+    document = made.json("explain", "bar")
+    assert (document["kind"], document["slot"], document["owner"]) == ("key", 5061, owner.cluster("MYID"))
+    assert (document["type"], document["held_by"]) == ("string", document["owner"])
+    assert 0 < document["ttl_ms"] <= 100_000
     wait_until(lambda: bool(nodes[3].execute_command("DBSIZE")))
     text = made("explain", "{bar}nothing")
     assert "has the hash tag bar" in text
@@ -54,8 +54,13 @@ def test_explain_a_slot_and_a_node(made: Any, nodes: list[Redis]) -> None:
     assert "holds 1 key in it" in made("explain", "5061")
     port = ports(made)[0]
     assert "it answers ctl" in made("explain", f"127.0.0.1:{port}").lower()
-    told = made.json("explain", "--node", str(port))
-    assert (told["kind"], told["role"], told["failed_by"], told["majority"]) == ("node", "primary", 0, 2)
+    document = made.json("explain", "--node", str(port))
+    assert (document["kind"], document["role"], document["failed_by"], document["majority"]) == (
+        "node",
+        "primary",
+        0,
+        2,
+    )
     assert "Its replication link is up." in made("explain", nodes[4].cluster("MYID"))
 
 
@@ -71,7 +76,7 @@ def test_text_of_users_does_not_reach_the_terminal_raw(made: Any, nodes: list[Re
     nodes[0].config_set("proc-title-template", "{title} \x1b[2J\u202e")
     nodes[0].acl_setuser("$(id)\x1b[2J")
     try:
-        for words in (
+        for args in (
             ["explain", "--key", hostile],
             ["call", *node, "ECHO", hostile],
             ["call", *node, hostile],
@@ -81,9 +86,9 @@ def test_text_of_users_does_not_reach_the_terminal_raw(made: Any, nodes: list[Re
             ["fix", "--dry-run", "--forget", hostile],
         ):
             for as_json in ([], ["--json"]):
-                told = made(words[0], *as_json, *words[1:], status=None)
-                assert told
-                assert not [char for char in "\x1b\x07\u202e\u009b" if char in told], words
+                output = made(args[0], *as_json, *args[1:], status=None)
+                assert output
+                assert not [char for char in "\x1b\x07\u202e\u009b" if char in output], args
         assert r"ctl cluster call ACL SETUSER $'$(id)\x1b[2J' reset" in made("check", status=1)
     finally:
         nodes[0].acl_deluser("$(id)\x1b[2J")
@@ -150,10 +155,10 @@ class Watching:
         assert self.process.stdout is not None
         self.lines = [self.process.stdout.readline()]
 
-    def until(self, *words: str) -> str:
-        """The first line with all of `words`."""
+    def until(self, *fragments: str) -> str:
+        """The first line with all of `fragments`."""
         assert self.process.stdout is not None
-        while not all(word in self.lines[-1] for word in words):
+        while not all(fragment in self.lines[-1] for fragment in fragments):
             line = self.process.stdout.readline()
             assert line, self.lines
             self.lines.append(line)

@@ -19,12 +19,12 @@ def owner(made: Any) -> Iterator[Redis]:
 
 
 def test_a_fresh_cluster_is_held_against_the_checklist(made: Any, owner: Redis) -> None:
-    told = made.json("doctor", "--sample", "0", status=1)
-    codes = {each["code"]: each for each in told["findings"]}
+    document = made.json("doctor", "--sample", "0", status=1)
+    codes = {each["code"]: each for each in document["findings"]}
     assert {"no-maxmemory", "no-password"} <= set(codes)
     assert len(codes["no-maxmemory"]["nodes"]) == 6
-    assert told["sampled_keys"] == 0
-    assert all(each["explanation"] and each["action"] for each in told["findings"])
+    assert document["sampled_keys"] == 0
+    assert all(each["explanation"] and each["action"] for each in document["findings"])
     assert not {"version-mix", "unreachable", "no-replica", "open-to-network"} & set(codes)
 
 
@@ -38,12 +38,12 @@ def test_big_and_hot_keys_are_found_and_sampling_is_bounded(made: Any, owner: Re
         for _ in range(250):
             pipe.get("{bar}7")
         pipe.execute()
-    told = made.json("doctor", "--fail-on", "error", status=0)
-    texts = {each["code"]: each["text"] for each in told["findings"]}
+    document = made.json("doctor", "--fail-on", "error", status=0)
+    texts = {each["code"]: each["text"] for each in document["findings"]}
     assert "1 of 301 sampled keys" in texts["big-keys"]
     assert "{bar}big (2." in texts["big-keys"]  # the allocator rounds it up
     assert "{bar}7 (" in texts["hot-keys"]
-    assert told["sampled_keys"] == 301
+    assert document["sampled_keys"] == 301
     assert made.json("doctor", "--sample", "50", status=1)["sampled_keys"] == 50
 
 

@@ -1,4 +1,4 @@
-"""`ctl drill report` on history files: whole, cut anywhere, damaged, or something else."""
+"""`ctl drill report` on history files: complete, truncated, damaged, or something else."""
 
 from __future__ import annotations
 
@@ -68,8 +68,8 @@ def record(path: Path, records: list[Record]) -> Path:
     return path
 
 
-def report(*words: Any, status: int) -> str:
-    result = CliRunner().invoke(cli, ["drill", "report", *map(str, words)])
+def report(*args: Any, status: int) -> str:
+    result = CliRunner().invoke(cli, ["drill", "report", *map(str, args)])
     assert not isinstance(result.exception, Exception), result.exc_info
     assert result.exit_code == status, result.output
     return result.output
@@ -118,9 +118,9 @@ def test_a_history_that_stops_early_fails_but_invents_nothing(tmp_path: Path, co
 def test_a_file_cut_anywhere_is_read_up_to_its_last_whole_record(tmp_path: Path) -> None:
     path = tmp_path / "history"
     ends = [record(path, RECORDS[:count]).stat().st_size for count in range(len(RECORDS) + 1)]
-    whole = path.read_bytes()
-    for size in range(ends[0], len(whole)):
-        path.write_bytes(whole[:size])
+    intact = path.read_bytes()
+    for size in range(ends[0], len(intact)):
+        path.write_bytes(intact[:size])
         found = read_history(path)
         lists = (
             found.writes,
@@ -135,9 +135,9 @@ def test_a_file_cut_anywhere_is_read_up_to_its_last_whole_record(tmp_path: Path)
 
 
 def test_a_damaged_file_never_passes(tmp_path: Path) -> None:
-    path, whole = tmp_path / "history", FORMAT_1.read_bytes()
-    for at in range(len(whole)):
-        path.write_bytes(whole[:at] + bytes([whole[at] ^ 0x41]) + whole[at + 1 :])
+    path, intact = tmp_path / "history", FORMAT_1.read_bytes()
+    for at in range(len(intact)):
+        path.write_bytes(intact[:at] + bytes([intact[at] ^ 0x41]) + intact[at + 1 :])
         try:
             passed = audit(read_history(path), Limits()).passed
         except CtlError:

@@ -35,14 +35,14 @@ class Drills:
 
     directory: Path
 
-    def __call__(self, *words: str, status: int = 0) -> str:
-        result = CliRunner().invoke(cli, ["drill", *words], env={"SHOAL_DIR": str(self.directory)})
+    def __call__(self, *args: str, status: int = 0) -> str:
+        result = CliRunner().invoke(cli, ["drill", *args], env={"SHOAL_DIR": str(self.directory)})
         assert not isinstance(result.exception, Exception), result.exc_info
         assert result.exit_code == status, result.output
         return result.output
 
-    def report(self, *words: str, status: int = 0) -> Any:
-        return json.loads(self(*words, *QUICK, "--json", status=status))
+    def report(self, *args: str, status: int = 0) -> Any:
+        return json.loads(self(*args, *QUICK, "--json", status=status))
 
     @property
     def ports(self) -> list[int]:
@@ -54,8 +54,8 @@ class Drills:
 def made(directory: Path, port: int, *options: str) -> Iterator[Drills]:
     env = {"SHOAL_DIR": str(directory)}
     timeout = f"cluster-node-timeout={NODE_TIMEOUT_MS}"
-    words = ["cluster", "create", "--base-port", str(port), "--timeout", "180", "--node-option", timeout]
-    result = CliRunner().invoke(cli, [*words, *options], env=env)
+    args = ["cluster", "create", "--base-port", str(port), "--timeout", "180", "--node-option", timeout]
+    result = CliRunner().invoke(cli, [*args, *options], env=env)
     assert result.exit_code == 0, result.output
     try:
         yield Drills(directory)
@@ -85,8 +85,8 @@ def watched(
     directory = tmp_path_factory.mktemp("drills") / "sentinel"
     server = ["--server", request.getfixturevalue("redis_server_path")] if request.param == "redis" else []
     ports = ["--base-port", str(free_run(3)), "--sentinel-port", str(free_run(3))]
-    words = ["create", "--dir", str(directory), *ports, "--down-after", "1000", *(server or ["--durable"])]
-    result = CliRunner().invoke(cli, ["sentinel", *words])
+    args = ["create", "--dir", str(directory), *ports, "--down-after", "1000", *(server or ["--durable"])]
+    result = CliRunner().invoke(cli, ["sentinel", *args])
     assert result.exit_code == 0, result.output
     try:
         yield Drills(directory)
@@ -182,9 +182,9 @@ def test_sentinels_are_drilled_by_commands_of_the_operator(watched: Drills, tmp_
     sentinel = str(watched.ports[-1])
     victim = tmp_path / "victim"
     find = "redis-cli -p $NODE_PORT INFO server | sed -n 's/^process_id:\\([0-9]*\\).*/\\1/p'"
-    words = ("--fault-command", f"{find} >{victim}; kill -STOP $(cat {victim})")
-    words += ("--heal-command", f"kill -CONT $(cat {victim})")
-    report = watched.report("pause", "--sentinel", "--addr", sentinel, "--duration", "4", *words)
+    args = ("--fault-command", f"{find} >{victim}; kill -STOP $(cat {victim})")
+    args += ("--heal-command", f"kill -CONT $(cat {victim})")
+    report = watched.report("pause", "--sentinel", "--addr", sentinel, "--duration", "4", *args)
     assert "told to clients" in milestones(report)
 
 
@@ -216,9 +216,9 @@ def test_what_makes_no_sense_is_refused_before_anything_happens(shoal: Drills) -
 
 def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> None:
     history = str(tmp_path / "history")
-    words = ["drill", "partition", "--duration", "60", "--history", history, *QUICK]
+    args = ["drill", "partition", "--duration", "60", "--history", history, *QUICK]
     process = subprocess.Popen(
-        [sys.executable, "-m", "ctl.cli", *words],
+        [sys.executable, "-m", "ctl.cli", *args],
         env={**os.environ, "SHOAL_DIR": str(shoal.directory)},
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
@@ -239,14 +239,14 @@ def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> N
 
 def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> None:
     history = tmp_path / "history"
-    words = ["drill", "slow-disk", "--delay-ms", "1", "--duration", "600", "--history", str(history), *QUICK]
+    args = ["drill", "slow-disk", "--delay-ms", "1", "--duration", "600", "--history", str(history), *QUICK]
     env = {**os.environ, "SHOAL_DIR": str(shoal.directory)}
 
     def has_fault_and_log_line() -> bool:
         assert process.poll() is None
         return any(mark.kind == "switch" for mark in read_history(history).marks)
 
-    with subprocess.Popen([sys.executable, "-m", "ctl.cli", *words], env=env) as process:
+    with subprocess.Popen([sys.executable, "-m", "ctl.cli", *args], env=env) as process:
         try:
             wait_until(has_fault_and_log_line, "the fault is recorded", not_yet=CtlError)
         finally:

@@ -43,8 +43,8 @@ class Broken:
     other_id: str
     keys: list[str]
 
-    def setslot(self, where: Redis, *words: str, slot: int | None = None) -> None:
-        where.execute_command("CLUSTER", "SETSLOT", self.slot if slot is None else slot, *words)
+    def setslot(self, where: Redis, *args: str, slot: int | None = None) -> None:
+        where.execute_command("CLUSTER", "SETSLOT", self.slot if slot is None else slot, *args)
 
     def put(self, where: Redis, *command: str) -> None:
         """A write to a node that imports the slot."""
@@ -73,14 +73,14 @@ class Made:
         self.json = ctl.json
         self.cluster = ctl.cluster
 
-    def __call__(self, *words: str, status: int = 0) -> str:
-        text: str = self._ctl(*words, status=status)
+    def __call__(self, *args: str, status: int = 0) -> str:
+        text: str = self._ctl(*args, status=status)
         return text
 
-    def any_status(self, *words: str) -> Any:
+    def any_status(self, *args: str) -> Any:
         """The document, of a verb that may find something or not."""
         env = {"SHOAL_DIR": str(self._ctl.directory)}
-        result = CliRunner().invoke(cli, ["cluster", words[0], "--json", *words[1:]], env=env)
+        result = CliRunner().invoke(cli, ["cluster", args[0], "--json", *args[1:]], env=env)
         assert result.exit_code in (0, 1), result.output
         return json.loads(result.stdout)
 
@@ -268,7 +268,7 @@ def test_a_node_that_lives_is_not_forgotten(broken: Broken) -> None:
 
 @pytest.mark.slow
 def test_a_node_that_one_has_forgotten_is_introduced_again(broken: Broken) -> None:
-    """Nodes tell each other of a FORGET, so there may be more who have forgotten it with each look."""
+    """Nodes propagate a FORGET, so each snapshot may show more that have forgotten it."""
     broken.owner.execute_command("CLUSTER", "FORGET", broken.other_id)
     assert "stranger" in broken.codes()
     kinds = set()
@@ -286,7 +286,7 @@ def wait_until_sound(broken: Broken) -> None:
 
 
 def test_epochs_that_collide_are_made_different(broken: Broken) -> None:
-    """Nodes that see each other settle this themselves at once, so the collision is made in what we saw; the
+    """Nodes that see each other resolve this themselves at once, so the collision is made in what we saw; the
     repair of it is real.
     """
     seeds = tuple(broken.made.cluster.addresses)

@@ -37,8 +37,8 @@ def test_the_keys_that_cost_most_are_found(made: Any) -> None:
     owner = made.cluster.nodes[0]
     with Redis(port=owner.port) as client:
         if "hotkeys" not in client.command():
-            told = made.json("hot-keys", "--seconds", "1", status=1)
-            assert told["error"] == "no primary can track keys"
+            document = made.json("hot-keys", "--seconds", "1", status=1)
+            assert document["error"] == "no primary can track keys"
             pytest.skip("this server has no HOTKEYS")
         with load(owner.port):
             hot, cool = made.json("hot-keys", "--seconds", "1", "--count", "2")

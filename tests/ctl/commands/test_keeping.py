@@ -41,7 +41,7 @@ def knows_alice(client: Any) -> bool:
 def test_an_upgrade_keeps_users_and_settings(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
-    """Also those that Valkey 9.1 writes in words which others do not know."""
+    """Also those that Valkey 9.1 writes in a syntax that others do not know."""
     port = free_run(2)
     ctl("create", *SHARD, "--base-port", str(port), "--server", program("valkey-9/valkey-server"))
     for each in (port, port + 1):
@@ -63,7 +63,7 @@ def test_a_stop_keeps_them_and_what_was_edited_meanwhile_counts(
     node(port).config_set("timeout", "5")
     conf = ctl.directory / str(port) / "node.conf"
     conf.write_text(conf.read_text() + "timeout 77\n")
-    os.utime(conf, times=(time.time() + 2,) * 2)  # a node tells its age in whole seconds
+    os.utime(conf, times=(time.time() + 2,) * 2)  # a node reports its age in whole seconds
     assert "was edited after its node started; the file wins for: timeout." in ctl("stop")
     ctl("start")
     assert knows_alice(node(port))
@@ -87,7 +87,7 @@ def test_a_file_of_users_is_kept_and_copied(
     ctl("add-node", "--yes")
     users = ctl.directory / str(port) / "users.acl"
     users.write_text(users.read_text() + "user carl on nopass +ping\n")
-    os.utime(users, times=(time.time() + 2,) * 2)  # a node tells its age in whole seconds
+    os.utime(users, times=(time.time() + 2,) * 2)  # a node reports its age in whole seconds
     assert "users.acl was edited after its node started; the file wins for: user carl." in ctl("stop")
     ctl("start")
     for each in (port, port + 1, port + 2):

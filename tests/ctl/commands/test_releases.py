@@ -25,8 +25,8 @@ def ports(shared_ctl: Any, free_run: Callable[[int], int]) -> range:
 
 def test_its_verbs_and_flags_exist(release: Path) -> None:
     now = dict(verbs(cli))
-    for verb, words in offered(release)["ctl"].items():
-        assert set(words.split()) <= set(now[verb]), verb
+    for verb, flags in offered(release)["ctl"].items():
+        assert set(flags.split()) <= set(now[verb]), verb
 
 
 def test_its_command_lines_give_the_same_status_and_fields(

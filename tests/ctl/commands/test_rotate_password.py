@@ -31,9 +31,9 @@ def create(ctl: Any, port: int, *options: str, nodes: int = 6) -> list[int]:
     return [port + number for number in range(nodes)]
 
 
-def begun(ctl: Any, *words: str) -> AbstractContextManager[subprocess.Popen[str]]:
+def begun(ctl: Any, *args: str) -> AbstractContextManager[subprocess.Popen[str]]:
     """This verb or another, in a process of its own."""
-    return begun_verb(ctl, *(words or ("rotate-password", *QUIET)), SHOAL_NEW_PASSWORD=NEW)
+    return begun_verb(ctl, *(args or ("rotate-password", *QUIET)), SHOAL_NEW_PASSWORD=NEW)
 
 
 SERVERS = [

@@ -28,8 +28,8 @@ SERVERS = [
 def create(watched: Any, free_run: Callable[[int], int], *options: str) -> tuple[list[int], list[int]]:
     """The ports of three servers, the primary first, and of three sentinels."""
     servers, sentinels = free_run(3), free_run(3)
-    places = ("--base-port", str(servers), "--sentinel-port", str(sentinels), "--down-after", "2000")
-    watched("create", *places, "--password", OLD, *options)
+    port_options = ("--base-port", str(servers), "--sentinel-port", str(sentinels), "--down-after", "2000")
+    watched("create", *port_options, "--password", OLD, *options)
     return [servers + number for number in range(3)], [sentinels + number for number in range(3)]
 
 

@@ -93,13 +93,13 @@ def test_an_operators_fail_over_tells_how_long_writes_waited(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
     made = watched.json("create", *ports_of(free_run))
-    told = watched.json("failover")
-    assert told["in_place_of"] == made["primary"]
-    assert told["promoted"] in [each["address"] for each in made["servers"][1:]]
-    assert 0 < told["writes_refused_ms"] < 2000
-    assert watched.json("status")["primary"] == told["promoted"]
+    document = watched.json("failover")
+    assert document["in_place_of"] == made["primary"]
+    assert document["promoted"] in [each["address"] for each in made["servers"][1:]]
+    assert 0 < document["writes_refused_ms"] < 2000
+    assert watched.json("status")["primary"] == document["promoted"]
 
-    # One sentinel and no primary are left: nobody can agree, and the operator's word is enough.
+    # One sentinel and no primary are left: nobody can agree, and the operator's command is enough.
     dead, *gone = (each["address"] for each in (watched.json("status")["servers"][0], *made["sentinels"][1:]))
     watched("stop", *gone)
     watched("stop", dead)
@@ -114,7 +114,7 @@ def test_an_operators_fail_over_tells_how_long_writes_waited(
 def test_what_makes_no_sense_is_refused_before_anything_starts(
     watched: Any, start_redis: Callable[..., Any], tmp_path: Path
 ) -> None:
-    for words, said in (
+    for args, said in (
         (["--sentinels", "2", "--quorum", "3"], "a quorum of 3 cannot be reached by 2 sentinels"),
         (["--name", "my master"], "is invalid"),
         (["--base-port", "11000", "--sentinel-port", "11001"], "other ports with --base-port"),
@@ -124,7 +124,7 @@ def test_what_makes_no_sense_is_refused_before_anything_starts(
         (["--node-option", "replicaof=1.2.3.4 5"], "is set by create itself"),
         (["--server", "no-such-program"], "no such program"),
     ):
-        assert said in watched("create", *words, status=2)
+        assert said in watched("create", *args, status=2)
     assert not watched.directory.exists()
     assert "no sentinels in" in watched("status", status=2)
     address = start_redis().address
@@ -163,7 +163,7 @@ def lonely_sentinel(redis_server_path: str, free_port: Callable[[], int], tmp_pa
 def test_replicas_and_sentinels_come_and_go(
     watched: Any, free_run: Callable[[int], int], start_redis: Callable[..., Any], lonely_sentinel: str
 ) -> None:
-    """Of this machine and others, of Shoal and Redis: a mixed set is one whole."""
+    """Of this machine and others, of Shoal and Redis: a mixed set is one deployment."""
     made = watched.json("create", *ports_of(free_run), "--replicas", "1")
     primary, replica = (each["address"] for each in made["servers"])
     stranger = start_redis()
@@ -201,8 +201,8 @@ def test_one_more_of_each_kind_is_started(watched: Any, free_run: Callable[[int]
     assert found == {"no-replica", "few-sentinels"}
     replica = watched.json("add")["added"]
     assert len(watched.json("add", "--sentinel")["sentinels"]) == 2
-    told = watched.json("failover")
-    assert told["promoted"] == replica
+    document = watched.json("failover")
+    assert document["promoted"] == replica
     assert len(watched.cluster.nodes) == 4
 
     watched("stop")

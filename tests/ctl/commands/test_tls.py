@@ -31,9 +31,14 @@ def test_a_cluster_that_nobody_reaches_in_the_clear(
     assert f"redis-cli -c -h 127.0.0.1 -p {base} --tls --cacert {certificates / 'ca.crt'} --cert" in text
     settings = ctl.json("call", "CONFIG", "GET", "port", "tls-port", "tls-cluster", "tls-replication")
     for port in (base, base + 1):
-        words = iter(settings[f"127.0.0.1:{port}"])
-        told = dict(zip(words, words, strict=True))
-        assert told == {"port": "0", "tls-port": str(port), "tls-cluster": "yes", "tls-replication": "yes"}
+        items = iter(settings[f"127.0.0.1:{port}"])
+        directives = dict(zip(items, items, strict=True))
+        assert directives == {
+            "port": "0",
+            "tls-port": str(port),
+            "tls-cluster": "yes",
+            "tls-replication": "yes",
+        }
     assert "agree" in ctl("add-node", "--yes", "--replica-of", f"127.0.0.1:{base}")
     for way in ((), ("--no-atomic",)):
         moved = ctl("reshard", "--from", str(base), "--to", str(base + 1), "--slots", "20", *way, "--yes")

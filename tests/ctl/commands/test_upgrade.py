@@ -219,9 +219,9 @@ def test_ctrl_c_waits_for_the_node_whose_turn_it_is(
 
 
 @contextmanager
-def running(ctl: Any, *words: str) -> Iterator[subprocess.Popen[str]]:
+def running(ctl: Any, *args: str) -> Iterator[subprocess.Popen[str]]:
     """An upgrade by a ctl of its own."""
-    command = [sys.executable, "-m", "ctl.cli", "cluster", "upgrade", "--yes", *words]
+    command = [sys.executable, "-m", "ctl.cli", "cluster", "upgrade", "--yes", *args]
     env = {**os.environ, "SHOAL_DIR": str(ctl.directory), "XDG_STATE_HOME": str(ctl.directory.parent)}
     with subprocess.Popen(command, env=env, stderr=subprocess.PIPE, text=True) as process:
         yield process

@@ -34,9 +34,9 @@ class Trio:
         async with Fleet(Credentials()) as fleet:
             return await gather(fleet, self.addresses)
 
-    async def call(self, node: Address, *words: str | int | bytes) -> Reply:
+    async def call(self, node: Address, *args: str | int | bytes) -> Reply:
         async with Fleet(Credentials()) as fleet:
-            return await fleet.call(node, *words)
+            return await fleet.call(node, *args)
 
     async def ask(self, node: Address, commands: Sequence[Sequence[str | int | bytes]]) -> list[Reply]:
         async with Fleet(Credentials()) as fleet:

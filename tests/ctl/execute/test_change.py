@@ -17,7 +17,7 @@ from ctl.errors import CtlError
 from ctl.execute import change as change_module
 from ctl.execute import lock
 from ctl.execute.change import Where, leftover, resume, rollback, run_change
-from ctl.execute.fleet import Credentials, Fleet, telling
+from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.journal import Unfinished, unfinished
 from ctl.execute.slots import move_step
 from ctl.execute.slots.move_step import open_slots
@@ -27,7 +27,7 @@ from ctl.plan.steps import PlanError
 from gossip.slots import SlotSet, key_slot
 
 KEYS = 12
-# One more for each of the two groups that the third primary has not heard of in time, and is told.
+# One more for each of the two groups that the third primary has not heard of in time, and is notified.
 STEPS = range(10, 13)
 CHANGING = ("MIGRATE", "SETSLOT", "FORGET", "MEET", "RESET")
 
@@ -46,7 +46,7 @@ class Fuse:
     def count(self, commands: Any) -> None:
         if self.dead:
             raise Died
-        if self.left is None or not any(word in CHANGING for command in commands for word in command[:2]):
+        if self.left is None or not any(arg in CHANGING for command in commands for arg in command[:2]):
             return
         if self.left == 0:
             self.dead = True
@@ -64,9 +64,9 @@ def fuse(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Fuse:
             fuse.count(commands)
             return await super().pipeline(address, commands, **options)
 
-        async def call(self, address: Any, *words: Any, **options: Any) -> Any:
-            fuse.count([words])
-            return await super().call(address, *words, **options)
+        async def call(self, address: Any, *args: Any, **options: Any) -> Any:
+            fuse.count([args])
+            return await super().call(address, *args, **options)
 
     release = lock.Lock.release
 
@@ -116,10 +116,10 @@ class Scene:
     async def left(self, owner: Any) -> int:
         """How many slots are not wholly `owner`'s yet."""
         snapshot = await self.three.look()
-        settled = self.slots - open_slots(snapshot)
+        stable = self.slots - open_slots(snapshot)
         for view in snapshot.views:
-            settled &= view.owners().get(owner.node_id, SlotSet())
-        return len(self.slots - settled)
+            stable &= view.owners().get(owner.node_id, SlotSet())
+        return len(self.slots - stable)
 
     async def verify(self, owner: Any) -> None:
         """`owner` has the slots in everybody's eyes, and all keys; nothing is open or remembered."""
@@ -140,7 +140,7 @@ async def quietly(scene: Scene, function: Callable[[], Any]) -> None:
     try:
         await function()
     except BaseExceptionGroup as group:
-        if not isinstance(telling(group), Died):
+        if not isinstance(primary_exception(group), Died):
             raise
     for member in (await scene.three.look()).primaries:
         if key_slot(lock.KEY) in member.line.slots:
@@ -173,10 +173,10 @@ async def killed_everywhere(three: Any, fuse: Fuse, go_on: Callable[..., Any]) -
             assert found is not None
             goal = scene.a if go_on is resume else scene.b
             left = await scene.left(goal)
-            told: list[Any] = []
-            result = await go_on(scene.where, found, told.append)
+            events: list[Any] = []
+            result = await go_on(scene.where, found, events.append)
             assert result.slots == left, "what was there already was not moved, and nothing was moved twice"
-            moving = [event for event in told if isinstance(event, Progress)]
+            moving = [event for event in events if isinstance(event, Progress)]
             assert not moving or (moving[-1].slots_done, moving[-1].slots_total) == (left, left)
             await scene.verify(goal)
     raise AssertionError("it never came to its end")
@@ -247,7 +247,7 @@ async def test_an_unfinished_change_comes_first(three: Any, fuse: Fuse) -> None:
     fuse.left, fuse.dead = None, False
     with pytest.raises(BaseExceptionGroup) as caught:
         await run_change(scene.where, change, lambda _: None)
-    error = telling(caught.value)
+    error = primary_exception(caught.value)
     assert isinstance(error, CtlError)
     assert "a reshard was not finished: move 3 slots" in error.text
     found = await scene.found()
@@ -262,7 +262,7 @@ async def test_a_plan_of_a_map_that_has_changed_is_refused(three: Any, fuse: Fus
     await run_change(scene.where, change, lambda _: None)
     with pytest.raises(BaseExceptionGroup) as caught:
         await run_change(scene.where, change, lambda _: None)
-    error = telling(caught.value)
+    error = primary_exception(caught.value)
     assert isinstance(error, PlanError)
     assert "the cluster has changed since the plan was made" in error.text
 
@@ -274,7 +274,7 @@ async def test_ctrl_c_stops_between_groups_and_can_be_resumed(three: Any, fuse: 
         await run_change(
             scene.where, change, lambda event: scope.cancel() if "lots_done" in repr(event) else None
         )
-    error = telling(caught.value)
+    error = primary_exception(caught.value)
     assert isinstance(error, CtlError)
     assert error.status == 130
     assert "resume" in error.hint

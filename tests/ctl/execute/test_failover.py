@@ -23,9 +23,9 @@ class Replica:
         self._replies = list(replies)
         self.asked: list[tuple[str, ...]] = []
 
-    async def call(self, _node: object, *words: str) -> bytes:
+    async def call(self, _node: object, *args: str) -> bytes:
         await trio.lowlevel.checkpoint()
-        self.asked.append(words)
+        self.asked.append(args)
         reply = self._replies.pop(0) if len(self._replies) > 1 else self._replies[0]
         if reply is not None:
             raise reply
@@ -38,9 +38,9 @@ class Roles:
     def __init__(self, *links: str) -> None:
         self._links = list(links)
 
-    async def call(self, _node: object, *words: str) -> list[object]:
+    async def call(self, _node: object, *args: str) -> list[object]:
         await trio.lowlevel.checkpoint()
-        assert words == ("ROLE",)
+        assert args == ("ROLE",)
         link = self._links.pop(0)
         return [b"master", 0, []] if link == "" else [b"slave", b"10.0.0.1", 7000, link.encode(), 14]
 

@@ -97,10 +97,10 @@ def test_a_directory_that_cannot_be_written_stops_before_anything_is_done(
 def test_a_full_disk_stops_before_the_next_step(tmp_path: Path, change: Change) -> None:
     journal = Journal.create(tmp_path, change)
     with open("/dev/full", "wb", buffering=0) as full:
-        whole, journal._descriptor = journal._descriptor, full.fileno()
+        original, journal._descriptor = journal._descriptor, full.fileno()
         with pytest.raises(CtlError, match="cannot write the journal"):
             journal.begin(0)
-        journal._descriptor = whole
+        journal._descriptor = original
     journal.close()
 
 

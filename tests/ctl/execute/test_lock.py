@@ -95,10 +95,10 @@ async def test_who_lost_the_lock_may_not_go_on(three: Any) -> None:
     await three.call(node, "DEL", KEY)
 
 
-@pytest.mark.parametrize("words", [("SET", KEY, "mine"), ("RPUSH", KEY, "mine"), ("SET", KEY, '{"lock": 1}')])
-async def test_a_key_of_the_user_under_that_name_is_left_alone(three: Any, words: tuple[Any, ...]) -> None:
+@pytest.mark.parametrize("args", [("SET", KEY, "mine"), ("RPUSH", KEY, "mine"), ("SET", KEY, '{"lock": 1}')])
+async def test_a_key_of_the_user_under_that_name_is_left_alone(three: Any, args: tuple[Any, ...]) -> None:
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
-    await three.call(node, *words)
+    await three.call(node, *args)
     with pytest.raises(BaseExceptionGroup) as caught:
         async with taking(three):
             pytest.fail("taken")

@@ -22,7 +22,7 @@ from ctl.execute import change as change_module
 from ctl.execute import lock
 from ctl.execute.change import Where, leftover, resume, run_change
 from ctl.execute.create import LocalSpec, create_local
-from ctl.execute.fleet import Credentials, Fleet, concurrently, telling
+from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.gather import gather
 from ctl.execute.journal import unfinished
 from ctl.execute.local import cluster as local
@@ -44,7 +44,7 @@ SLOTS = SlotSet([6001, 6002, 6003])
 # A group is opened at the target and at the source, its keys are sent, it is closed at the target and at the
 # source; others have heard of it then. Groups have 2 slots and 1. Shoal nodes get a MIGRATE for each slot,
 # and a target with replicas a closing SETSLOT for each, on connections of their own: so many steps by
-# replicas. Who has not heard in time is told, by a step more for each group.
+# replicas. A node that has not heard in time is notified, in one more step for each group.
 STEPS = {0: range(11, 14), 1: range(12, 15)}
 STEPS_OF_REDIS = range(10, 13)
 WITH_REPLICAS_MIGRATE, WITH_REPLICAS_CLOSE_SOURCE = 2, 6
@@ -84,7 +84,7 @@ class Executioner(Fleet):
 
     @classmethod
     def _is_due(cls, commands: Any) -> bool:
-        changes = any(word in CHANGING for command in commands for word in command[:2])
+        changes = any(arg in CHANGING for command in commands for arg in command[:2])
         if cls.left is None or not changes:
             return False
         cls.left -= 1
@@ -106,9 +106,9 @@ class Scene:
         async with Fleet(Credentials()) as fleet:
             return await gather(fleet, self.cluster.addresses)
 
-    async def call(self, node: Address, *words: str | int | bytes) -> Any:
+    async def call(self, node: Address, *args: str | int | bytes) -> Any:
         async with Fleet(Credentials()) as fleet:
-            return await fleet.call(node, *words)
+            return await fleet.call(node, *args)
 
     def node(self, address: Address) -> LocalNode:
         return next(node for node in self.cluster.nodes if self.cluster.address(node) == address)
@@ -163,7 +163,7 @@ class Scene:
         try:
             await run_change(self.where, change, lambda _: None)
         except BaseExceptionGroup as group:
-            error = telling(group)
+            error = primary_exception(group)
             assert isinstance(error, CtlError), repr(error)
             assert "resume" in error.hint, (error.text, error.hint)
 

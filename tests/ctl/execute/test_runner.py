@@ -76,9 +76,9 @@ class Answering:
         self.replies = list(replies)
         self.asked: list[tuple[Address, tuple[Any, ...]]] = []
 
-    async def call(self, node: Address, *words: Any) -> str:
+    async def call(self, node: Address, *args: Any) -> str:
         await trio.lowlevel.checkpoint()
-        self.asked.append((node, words))
+        self.asked.append((node, args))
         reply = self.replies.pop(0)
         if reply != "OK":
             raise ReplyError(reply)

@@ -24,7 +24,7 @@ from ctl.plan.restore import CONFLICTS_KEPT, Databases, Outcome, plan_restore
 from ctl.plan.steps import PlanError
 
 
-def shard(**words: Any) -> Shard:
+def shard(**overrides: Any) -> Shard:
     return Shard(
         **{
             "file": "shard-00.rdb",
@@ -46,13 +46,13 @@ def shard(**words: Any) -> Shard:
             "functions": 0,
             "took_ms": 1,
             "settings": {},
-            **words,
+            **overrides,
         }
     )
 
 
-def manifest(**words: Any) -> Manifest:
-    return Manifest("2026-01-01", 1, 2, 3, "c", 6, (shard(**words),), ("a note",))
+def manifest(**overrides: Any) -> Manifest:
+    return Manifest("2026-01-01", 1, 2, 3, "c", 6, (shard(**overrides),), ("a note",))
 
 
 def refusal(call: Callable[[], object]) -> str:

@@ -78,8 +78,8 @@ def test_a_node_with_another_map_is_named_with_the_slots(clusters: Any) -> None:
 
 def test_a_node_that_misses_another(clusters: Any) -> None:
     specs = clusters.three_shards()
-    whole, without_z = clusters.build(*specs), clusters.build(*specs[:5])
-    snapshot = ClusterSnapshot((without_z.views[0], *whole.views[1:]))
+    complete, without_z = clusters.build(*specs), clusters.build(*specs[:5])
+    snapshot = ClusterSnapshot((without_z.views[0], *complete.views[1:]))
     assert codes(snapshot)["stranger"].text == "10.0.0.1:7000 does not know 10.0.0.6:7005"
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.create import disagreement, plan_create, plan_layout, refuse_unless_empty, unsynchronised
+from ctl.plan.create import disagreement, plan_create, plan_layout, require_empty, unsynchronised
 from ctl.plan.steps import Await, PlanError, Send
 from ctl.snapshot import NodeView
 
@@ -57,7 +57,7 @@ def test_a_node_in_a_cluster_is_refused_by_name(clusters: Any) -> None:
     with pytest.raises(
         PlanError, match=r"not empty: 10.0.0.2:7001 is already in a cluster \(it knows 5 other"
     ):
-        refuse_unless_empty(nodes)
+        require_empty(nodes)
 
 
 def test_nodes_with_slots_or_keys_are_refused(clusters: Any) -> None:
@@ -66,7 +66,7 @@ def test_nodes_with_slots_or_keys_are_refused(clusters: Any) -> None:
     with_slots = replace(with_slots, lines=(replace(line, slots=clusters.slots("0-9")),))
     with_keys = replace(with_keys, info={"db0": "keys=3,expires=0,avg_ttl=0"})
     with pytest.raises(PlanError) as caught:
-        refuse_unless_empty([with_slots, with_keys])
+        require_empty([with_slots, with_keys])
     assert "h1:7000 owns 10 slots" in caught.value.text
     assert "h2:7001 holds 3 keys" in caught.value.text
 

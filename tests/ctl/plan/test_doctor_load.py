@@ -30,7 +30,7 @@ def look(clusters: Any, info: dict[str, str] | None = None, **vitals: Any) -> li
     return [finding for each in LOOKS for finding in each(examination)]
 
 
-def told(clusters: Any, info: dict[str, str] | None = None, **vitals: Any) -> list[tuple[str, str]]:
+def findings_of(clusters: Any, info: dict[str, str] | None = None, **vitals: Any) -> list[tuple[str, str]]:
     return [(found.code, found.severity) for found in look(clusters, info, **vitals)]
 
 
@@ -48,8 +48,8 @@ def test_memory_over_80_per_cent_matters_unless_it_is_a_cache(
     clusters: Any, used: int, policy: str, severity: str | None
 ) -> None:
     info = {"used_memory": str(used), "maxmemory": "100", "maxmemory_policy": policy}
-    assert told(clusters, info) == ([("memory-high", severity)] if severity else [])
-    assert told(clusters, info | {"maxmemory": "0"}) == []
+    assert findings_of(clusters, info) == ([("memory-high", severity)] if severity else [])
+    assert findings_of(clusters, info | {"maxmemory": "0"}) == []
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_fragmentation_counts_where_it_is_more_than_the_program_itself(
     clusters: Any, ratio: str, used_mib: int, code: str | None
 ) -> None:
     info = {"mem_fragmentation_ratio": ratio, "used_memory": str(used_mib * MIB)}
-    assert told(clusters, info) == ([(code, "warning")] if code else [])
+    assert findings_of(clusters, info) == ([(code, "warning")] if code else [])
 
 
 @pytest.mark.parametrize(
@@ -78,12 +78,12 @@ def test_fragmentation_counts_where_it_is_more_than_the_program_itself(
     ],
 )
 def test_a_counter_by_itself(clusters: Any, info: dict[str, str], expected: tuple[str, str] | None) -> None:
-    assert told(clusters, info) == ([expected] if expected else [])
+    assert findings_of(clusters, info) == ([expected] if expected else [])
 
 
 def test_a_backlog_is_held_against_the_writes_of_now(clusters: Any) -> None:
     info = {"repl_backlog_size": str(MIB)}
-    assert told(clusters, info, written_bytes_per_s=MIB / 60) == []
+    assert findings_of(clusters, info, written_bytes_per_s=MIB / 60) == []
     (found,) = look(clusters, info, written_bytes_per_s=MIB / 10)
     assert (found.code, found.severity) == ("small-backlog", "warning")
     assert "10.0.0.1:7000 (1.0 MiB at 102 KiB/s: 10 s)" in found.text
@@ -91,8 +91,8 @@ def test_a_backlog_is_held_against_the_writes_of_now(clusters: Any) -> None:
 
 def test_slow_commands_of_the_last_hour_are_told_by_the_slowest(clusters: Any) -> None:
     old, quick, slow = (SlowCommand("KEYS", *took) for took in ((900_000, 3601), (20_000, 5), (100_000, 5)))
-    assert told(clusters, slow=(old,)) == []
-    assert told(clusters, slow=(old, quick)) == [("slow-commands", "info")]
+    assert findings_of(clusters, slow=(old,)) == []
+    assert findings_of(clusters, slow=(old, quick)) == [("slow-commands", "info")]
     (found,) = look(clusters, slow=(old, quick, slow))
     assert found.severity == "warning"
     assert "2 slow commands in the last hour (KEYS); the slowest, KEYS, took 100 ms" in found.text
@@ -101,7 +101,7 @@ def test_slow_commands_of_the_last_hour_are_told_by_the_slowest(clusters: Any) -
 def test_large_commands_of_the_last_hour_are_told_by_the_largest(clusters: Any) -> None:
     old, request = LargeCommand("SET", 9 * MIB, False, 3601), LargeCommand("SET", 2 * MIB, False, 5)
     reply = LargeCommand("GET", 3 * MIB, True, 5)
-    assert told(clusters, large=(old,)) == []
+    assert findings_of(clusters, large=(old,)) == []
     (found,) = look(clusters, large=(old, request))
     assert (found.code, found.severity) == ("large-commands", "info")
     assert "1 command with a large request or reply in the last hour (SET)" in found.text
@@ -113,10 +113,10 @@ def test_large_commands_of_the_last_hour_are_told_by_the_largest(clusters: Any) 
 
 
 def test_big_keys_are_listed_largest_first_and_as_text(clusters: Any) -> None:
-    small, noted = SampledKey(b"s", MIB - 1, None), SampledKey(b"n", MIB, None)
-    assert told(clusters, keys=(small, SampledKey(b"untold", None, None))) == []
-    assert told(clusters, keys=(small, noted)) == [("big-keys", "info")]
-    (found,) = look(clusters, keys=(noted, small, SampledKey(b"\x1b[2J\xff", 10 * MIB, None)))
+    small, notable = SampledKey(b"s", MIB - 1, None), SampledKey(b"n", MIB, None)
+    assert findings_of(clusters, keys=(small, SampledKey(b"untold", None, None))) == []
+    assert findings_of(clusters, keys=(small, notable)) == [("big-keys", "info")]
+    (found,) = look(clusters, keys=(notable, small, SampledKey(b"\x1b[2J\xff", 10 * MIB, None)))
     assert found.severity == "warning"
     assert found.text.startswith("2 of 3 sampled keys on 10.0.0.1:7000 take 1 MiB or more: ")
     assert found.text.endswith(r"\x1b[2J\xff (10.0 MiB), n (1.0 MiB)")
@@ -124,7 +124,7 @@ def test_big_keys_are_listed_largest_first_and_as_text(clusters: Any) -> None:
 
 def test_hot_keys_are_those_of_a_high_counter(clusters: Any) -> None:
     cool, warm, hot = (SampledKey(name, 50, often) for name, often in ((b"c", 99), (b"w", 100), (b"h", 255)))
-    assert told(clusters, keys=(cool,)) == []
+    assert findings_of(clusters, keys=(cool,)) == []
     (found,) = look(clusters, keys=(cool, warm, hot))
     assert (found.code, found.severity) == ("hot-keys", "info")
     assert found.text.endswith("h (255), w (100)")

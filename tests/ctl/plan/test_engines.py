@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ctl.plan.engines import refuse_clash
+from ctl.plan.engines import check_compatible
 from ctl.plan.steps import PlanError
 
 
@@ -21,7 +21,7 @@ from ctl.plan.steps import PlanError
 def test_redis_8_and_valkey_8_misunderstand_each_other(servers: set[str], clash: bool) -> None:
     if clash:
         with pytest.raises(PlanError, match="cannot be in one cluster") as refused:
-            refuse_clash(servers, "Try Shoal.")
+            check_compatible(servers, "Try Shoal.")
         assert refused.value.hint == "Try Shoal."
     else:
-        refuse_clash(servers, "")
+        check_compatible(servers, "")

@@ -25,7 +25,7 @@ def about(
     reports: dict[str, int] | None = None,
 ) -> list[Statement]:
     snapshot = clusters.build(*specs, edit=edit)
-    by_id = {clusters.node_id(each): told for each, told in (facts or {}).items()}
+    by_id = {clusters.node_id(each): value for each, value in (facts or {}).items()}
     member = snapshot.member(clusters.node_id(name))
     return list(explain_node(Inspection(snapshot, by_id), member, reports or {}).statements)
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.failover import plan_failover, probe_key, uninformed, unlinked, unsettled
+from ctl.plan.failover import plan_failover, probe_key, uninformed, unlinked, unmet_condition
 from ctl.plan.steps import PlanError
 from gossip.slots import key_slot
 
@@ -103,13 +103,16 @@ def test_a_graceful_failover_waits_for_the_bus_link_to_the_primary(clusters: Any
 def test_settled_when_every_view_has_the_replica_with_the_slots(clusters: Any) -> None:
     before = clusters.three_shards()
     planned = plan_failover(clusters.build(*before), "7003", "graceful")
-    assert unsettled(planned, clusters.build(*before)) == "10.0.0.1:7000 does not know of the promotion yet"
+    assert (
+        unmet_condition(planned, clusters.build(*before))
+        == "10.0.0.1:7000 does not know of the promotion yet"
+    )
     after = clusters.three_shards()
     after[0].slots, after[0].primary, after[0].epoch = "", "x", 9
     after[3].slots, after[3].primary, after[3].epoch = "0-5460", None, 9
-    assert unsettled(planned, clusters.build(*after)) is None
+    assert unmet_condition(planned, clusters.build(*after)) is None
     late = clusters.build(*after, edit={("z", "x"): {"slots": clusters.slots("")}})
-    assert unsettled(planned, late) == "10.0.0.6:7005 does not know yet who owns the slots"
+    assert unmet_condition(planned, late) == "10.0.0.6:7005 does not know yet who owns the slots"
 
 
 def test_the_probe_key_is_in_the_shard(clusters: Any) -> None:

@@ -19,8 +19,8 @@ def reply(**commands: list[int]) -> list[Any]:
 
 
 def test_calls_of_clients_are_added_up_by_bucket() -> None:
-    told = reply(get=[1, 5, 4, 7], set=[4, 3], info=[64, 100], cluster_nodes=[256, 9], config_get=[64, 1])
-    assert parse_times(told) == {1: 5, 4: 5}
+    reported = reply(get=[1, 5, 4, 7], set=[4, 3], info=[64, 100], cluster_nodes=[256, 9], config_get=[64, 1])
+    assert parse_times(reported) == {1: 5, 4: 5}
 
 
 def test_a_node_that_keeps_no_count_tells_nothing() -> None:
@@ -40,8 +40,8 @@ def test_no_calls_have_no_percentile() -> None:
 
 def sample(clusters: Any, second: float, times: dict[int, int] | None, **info: int) -> Sample:
     node = clusters.node("a", slots="0-16383", info={name: str(value) for name, value in info.items()})
-    told = {} if times is None else {clusters.node_id("a"): times}
-    return Sample(second, second, clusters.build(node), times=told)
+    reported = {} if times is None else {clusters.node_id("a"): times}
+    return Sample(second, second, clusters.build(node), times=reported)
 
 
 def test_figures_are_of_the_time_between_two_looks(clusters: Any) -> None:

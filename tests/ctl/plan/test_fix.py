@@ -79,7 +79,7 @@ def test_a_slot_that_two_import_goes_back_to_its_owner(clusters: Any) -> None:
 
 
 def test_a_move_stopped_between_its_last_two_commands_is_finished(clusters: Any) -> None:
-    """The source has given the slot away, the target has not been told: nobody claims it."""
+    """The source has given the slot away, the target has not been notified: nobody claims it."""
     specs = clusters.three_shards()
     specs[0].slots = "0-6 8-5460"
     edit = {
@@ -121,9 +121,9 @@ def test_a_key_with_two_values_keeps_its_slot_open_until_somebody_says_which(clu
     [left] = diagnosis.left
     assert left.text == ("1 key of slot 7 is on 10.0.0.1:7000 and on 10.0.0.2:7001 with different values")
     assert left.action == "--keep source | target | newer, where target is 10.0.0.2:7001"
-    told = diagnose(clusters, snapshot, two, wishes=Wishes(keep="target"), a={7: 1}, b={7: 1})
-    assert settled(told) == [("b", "7", 1)]
-    assert told.change.risks == (
+    decided = diagnose(clusters, snapshot, two, wishes=Wishes(keep="target"), a={7: 1}, b={7: 1})
+    assert settled(decided) == [("b", "7", 1)]
+    assert decided.change.risks == (
         "1 key may have two values: the copy on the owner survives, the other is deleted.",
     )
 
@@ -199,9 +199,9 @@ def test_a_slot_that_two_claim_goes_to_the_larger_epoch_only_if_the_other_has_no
 
 def test_strangers_are_introduced_once(clusters: Any) -> None:
     specs = clusters.three_shards()
-    whole, without_z = clusters.build(*specs), clusters.build(*specs[:5])
+    complete, without_z = clusters.build(*specs), clusters.build(*specs[:5])
     alone = clusters.build(*specs[:1], specs[5])
-    views = (without_z.views[0], *whole.views[1:5], alone.views[1])
+    views = (without_z.views[0], *complete.views[1:5], alone.views[1])
     steps = diagnose(clusters, ClusterSnapshot(views)).change.steps
     pairs = [{step.node, step.other} for step in steps if isinstance(step, Introduce)]
     assert {clusters.node_id("a"), clusters.node_id("z")} in pairs

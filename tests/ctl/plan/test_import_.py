@@ -43,7 +43,7 @@ def test_the_table_is_read_from_command() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "keys", "places"),
+    ("command_line", "keys", "indexes"),
     [
         (b"GET a", Keys(1, 1, 1, movable=False), [1]),
         (b"MSET a 1 b 2", Keys(1, -1, 2, movable=False), [1, 3]),
@@ -51,12 +51,12 @@ def test_the_table_is_read_from_command() -> None:
         (b"PING", Keys(0, 0, 0, movable=False), []),
     ],
 )
-def test_keys_are_where_the_table_says(words: bytes, keys: Keys, places: list[int]) -> None:
-    assert positions(words.split(), keys) == places
+def test_keys_are_where_the_table_says(command_line: bytes, keys: Keys, indexes: list[int]) -> None:
+    assert positions(command_line.split(), keys) == indexes
 
 
 @pytest.mark.parametrize(
-    ("words", "found", "places"),
+    ("command_line", "found", "indexes"),
     [
         (b"SORT a BY nosort STORE b", [A, B], [1, 5]),
         (b"ZUNIONSTORE a 2 2 b", [A, b"2", B], [1, 3, 4]),
@@ -64,12 +64,14 @@ def test_keys_are_where_the_table_says(words: bytes, keys: Keys, places: list[in
         (b"X b a", [A, B], [2, 1]),
     ],
 )
-def test_keys_that_the_server_named_are_found(words: bytes, found: list[bytes], places: list[int]) -> None:
-    assert positions_of(words.split(), found) == places
+def test_keys_that_the_server_named_are_found(
+    command_line: bytes, found: list[bytes], indexes: list[int]
+) -> None:
+    assert positions_of(command_line.split(), found) == indexes
 
 
 @pytest.mark.parametrize(
-    ("words", "places", "parts"),
+    ("command_line", "indexes", "parts"),
     [
         (b"SET a 1", [1], [(SLOT_A, b"SET a 1")]),
         (b"MSET a 1 b 2", [1, 3], [(SLOT_A, b"SET a 1"), (SLOT_B, b"SET b 2")]),
@@ -79,9 +81,9 @@ def test_keys_that_the_server_named_are_found(words: bytes, found: list[bytes], 
     ],
 )
 def test_what_is_many_commands_in_one_is_split(
-    words: bytes, places: list[int], parts: list[tuple[int, bytes]]
+    command_line: bytes, indexes: list[int], parts: list[tuple[int, bytes]]
 ) -> None:
-    done = split(words.split(), places)
+    done = split(command_line.split(), indexes)
     assert not done.crossing
     assert [(slot, b" ".join(argv)) for slot, argv in done.parts] == parts
 
@@ -91,7 +93,7 @@ def test_other_commands_with_keys_in_several_slots_are_not_split() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "touched"),
+    ("command_line", "touched"),
     [
         (b"SET a 1", {3}),
         (b"MOVE a 0", {3, 0}),
@@ -100,12 +102,12 @@ def test_other_commands_with_keys_in_several_slots_are_not_split() -> None:
         (b"SWAPDB 1 2", {1, 2}),
     ],
 )
-def test_a_command_may_touch_other_databases(words: bytes, touched: set[int]) -> None:
-    assert databases(words.split(), 3) == touched
+def test_a_command_may_touch_other_databases(command_line: bytes, touched: set[int]) -> None:
+    assert databases(command_line.split(), 3) == touched
 
 
 @pytest.mark.parametrize(
-    ("words", "places", "keys"),
+    ("command_line", "indexes", "keys"),
     [
         (b"SUNIONSTORE a b c", [1, 2, 3], b"a"),
         (b"BITOP AND a b", [2, 3], b"a"),
@@ -114,8 +116,8 @@ def test_a_command_may_touch_other_databases(words: bytes, touched: set[int]) ->
         (b"LMOVE a b LEFT RIGHT", [1, 2], b"a b"),
     ],
 )
-def test_keys_that_a_command_changes(words: bytes, places: list[int], keys: bytes) -> None:
-    assert written(words.split(), places) == keys.split()
+def test_keys_that_a_command_changes(command_line: bytes, indexes: list[int], keys: bytes) -> None:
+    assert written(command_line.split(), indexes) == keys.split()
 
 
 def planned(clusters: Any, origin: Origin, db: int | None = None, mode: Any = "copy", **table: Keys) -> Any:

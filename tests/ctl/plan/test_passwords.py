@@ -46,9 +46,9 @@ def test_what_a_node_tells_of_a_user() -> None:
     ]
     user = [b"flags", [b"on"], b"passwords", [OLD.encode()], b"logins", [logins]]
     own = [[b"masteruser", b""], [b"masterauth", b"old"], [b"requirepass", b"old"]]
-    told = parse_holding(user, *own, [b"1002", b"500000"])
-    assert told == replace(HOLDING, logins=(Logins(OLD, (3, 4), 2.0, "id=4"),))
-    assert [told.logins[0].was_within(seconds) for seconds in (1.9, 2.1)] == [False, True]  # type: ignore[index]
+    parsed = parse_holding(user, *own, [b"1002", b"500000"])
+    assert parsed == replace(HOLDING, logins=(Logins(OLD, (3, 4), 2.0, "id=4"),))
+    assert [parsed.logins[0].was_within(seconds) for seconds in (1.9, 2.1)] == [False, True]  # type: ignore[index]
     assert parse_holding(user[:4], *own, [b"1002", b"500000"]).logins is None
     assert parse_holding(None, *own, [b"1002", b"500000"]).passwords is None
 

@@ -25,28 +25,28 @@ CONF = "\n".join(
         "",
     )
 )
-PLACES = {A: Address("127.0.0.1", 7100), B: Address("127.0.0.1", 7101)}
+ADDRESSES = {A: Address("127.0.0.1", 7100), B: Address("127.0.0.1", 7101)}
 
 
 def test_slots_roles_and_epochs_stay() -> None:
-    before, after = nodes_conf.parse(CONF.encode()), nodes_conf.parse(renew(CONF, "n", PLACES).encode())
+    before, after = nodes_conf.parse(CONF.encode()), nodes_conf.parse(renew(CONF, "n", ADDRESSES).encode())
     assert [each.slots for each in after.records] == [each.slots for each in before.records]
     assert [each.config_epoch for each in after.records] == [3, 2, 3]
     assert (after.current_epoch, after.last_vote_epoch, after.given) == (9, 8, before.given)
     assert after.records[2].replica_of == new_id(A, "n")
     assert after.myself.migrating == {7: new_id(B, "n")}
     assert after.changes == (nodes_conf.SlotChange(8, new_id(A, "n"), new_id(B, "n"), ""),)
-    assert nodes_conf.load(renew(CONF, "n", PLACES).encode(), 1, Random(1)).me.node_id == new_id(A, "n")
+    assert nodes_conf.load(renew(CONF, "n", ADDRESSES).encode(), 1, Random(1)).me.node_id == new_id(A, "n")
 
 
 def test_nothing_leads_to_the_original() -> None:
-    text = renew(CONF, "n", PLACES)
+    text = renew(CONF, "n", ADDRESSES)
     for old in (A, B, C, SHARD, "10.0.0.", "example", "7400", "nodename", "backup"):
         assert old not in text
 
 
 def test_members_are_at_the_addresses_of_the_copies_and_none_has_failed() -> None:
-    records = nodes_conf.parse(renew(CONF, "n", PLACES).encode()).records
+    records = nodes_conf.parse(renew(CONF, "n", ADDRESSES).encode()).records
     assert [(each.ip, each.port, each.bus_port) for each in records] == [
         ("127.0.0.1", 7100, 17_100),
         ("127.0.0.1", 7101, 17_101),
@@ -66,7 +66,7 @@ def test_the_files_of_a_cluster_agree_when_they_are_renewed_by_the_same_name() -
 def test_a_file_of_redis_7_0_is_renewed_too() -> None:
     line = "myself,master - 0 0 1 connected 0-16383"
     text = f"{A} 10.0.0.1:7000@17000 {line}\nvars currentEpoch 1 lastVoteEpoch 0\n"
-    assert renew(text, "n", PLACES).startswith(
+    assert renew(text, "n", ADDRESSES).startswith(
         f"{new_id(A, 'n')} 127.0.0.1:7100@17100 myself,master - 0 0 1 "
     )
 

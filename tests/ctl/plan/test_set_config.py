@@ -23,9 +23,9 @@ def current(snapshot: Any, value: str = "0") -> dict[str, dict[str, str]]:
 
 def test_pairs() -> None:
     assert pairs_of(["A", "1", "b", ""]) == {"a": "1", "b": ""}
-    for words in (["a"], ["a", "1", "A", "2"]):
+    for args in (["a"], ["a", "1", "A", "2"]):
         with pytest.raises(PlanError):
-            pairs_of(words)
+            pairs_of(args)
 
 
 def test_what_was_before_is_remembered(clusters: Any) -> None:

@@ -28,7 +28,7 @@ ASKED = """
 ASKED_SOON = [line.replace("17:40:0", "17:38:4") for line in ASKED]
 
 
-def told(found: Takeover) -> list[tuple[str, int]]:
+def timeline(found: Takeover) -> list[tuple[str, int]]:
     return [(phase.name, round(phase.at_ms)) for phase in found.phases]
 
 
@@ -36,7 +36,7 @@ def test_a_killed_primary_is_replaced() -> None:
     marks = marks_of(KILLED, SUCCESSOR, {}, 0) + marks_of(SEEN, WITNESS, {}, 0)
     [found] = takeovers(marks, 0)
     assert (found.node, round(found.took_ms)) == (SUCCESSOR, 269)
-    assert told(found) == [
+    assert timeline(found) == [
         ("link lost", 0), ("failed", 183), ("election", 183), ("first vote", 232), ("promoted", 269),
         ("cluster ok", 270),
     ]  # fmt: skip
@@ -45,18 +45,24 @@ def test_a_killed_primary_is_replaced() -> None:
 def test_what_somebody_asked_for_has_nothing_to_do_with_what_was_before_or_after() -> None:
     marks = marks_of([*KILLED, *ASKED], SUCCESSOR, {}, 0)
     latest, _ = takeovers(marks, 0)
-    assert told(latest) == [("asked for", 0), ("election", 7), ("promoted", 60)]
+    assert timeline(latest) == [("asked for", 0), ("election", 7), ("promoted", 60)]
 
 
 def test_what_was_asked_for_does_not_begin_with_the_failure_of_another_node() -> None:
     marks = marks_of([*SEEN[:2], *ASKED_SOON], SUCCESSOR, {}, 0) + marks_of(KILLED, WITNESS, {}, 0)
     latest, _ = takeovers(marks, 0)
-    assert told(latest) == [("asked for", 0), ("election", 7), ("promoted", 60)]
+    assert timeline(latest) == [("asked for", 0), ("election", 7), ("promoted", 60)]
 
 
 def test_who_is_asked_may_have_lost_its_primary() -> None:
     [latest] = takeovers(marks_of([*KILLED[:3], *ASKED_SOON[:4]], SUCCESSOR, {}, 0), 0)
-    assert [name for name, _ in told(latest)] == ["link lost", "failed", "asked for", "election", "promoted"]
+    assert [name for name, _ in timeline(latest)] == [
+        "link lost",
+        "failed",
+        "asked for",
+        "election",
+        "promoted",
+    ]
 
 
 def test_looks_at_the_cluster_tell_less() -> None:
@@ -67,7 +73,7 @@ def test_looks_at_the_cluster_tell_less() -> None:
     ]
     [found] = takeovers(marks, 5)
     assert found.began_at_s == 7
-    assert told(found) == [("suspected", 0), ("failed", 1000), ("promoted", 1000)]
+    assert timeline(found) == [("suspected", 0), ("failed", 1000), ("promoted", 1000)]
 
 
 def test_without_a_promotion_there_is_no_story() -> None:

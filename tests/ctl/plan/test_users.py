@@ -1,4 +1,4 @@
-"""ACL users in the words of several servers."""
+"""ACL users in the syntax of several servers."""
 
 from __future__ import annotations
 

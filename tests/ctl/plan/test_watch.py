@@ -14,27 +14,27 @@ def at(second: float, snapshot: ClusterSnapshot, **more: Any) -> Sample:
     return Sample(1_700_000_000 + second, second, snapshot, **more)
 
 
-def told(before: ClusterSnapshot, now: ClusterSnapshot) -> list[tuple[str, str]]:
+def events_between(before: ClusterSnapshot, now: ClusterSnapshot) -> list[tuple[str, str]]:
     return [(each.kind, each.text) for each in events(at(0, before), at(1, now))]
 
 
 def test_nothing_happens_in_a_quiet_cluster(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
-    assert told(snapshot, snapshot) == []
+    assert events_between(snapshot, snapshot) == []
 
 
 def test_a_node_that_dies_and_is_replaced(clusters: Any) -> None:
-    whole = clusters.build(*clusters.three_shards())
+    healthy = clusters.build(*clusters.three_shards())
     specs = clusters.three_shards()
     specs[0].answers = False
     suspected = clusters.build(*specs, edit={(viewer, "a"): {"flags": {"fail?"}} for viewer in "bc"})
-    assert told(whole, suspected) == [
+    assert events_between(healthy, suspected) == [
         ("unreachable", "10.0.0.1:7000 does not answer: connection refused"),
         ("suspected", "10.0.0.1:7000 is PFAIL according to 10.0.0.2:7001, 10.0.0.3:7002"),
     ]
     specs[0].slots, specs[3].slots, specs[3].primary, specs[3].epoch = "", "0-5460", None, 10
     failed = clusters.build(*specs, edit={(viewer, "a"): {"flags": {"fail"}} for viewer in "bcxyz"})
-    assert told(suspected, failed) == [
+    assert events_between(suspected, failed) == [
         ("role", "10.0.0.4:7003 is a primary now"),
         ("epoch", "10.0.0.4:7003 has a new config epoch: 1 → 10"),
         ("failed", "10.0.0.1:7000 is FAIL according to 5 nodes"),
@@ -51,14 +51,14 @@ def test_a_node_that_comes_back_claims_in_vain_what_it_had(clusters: Any) -> Non
     specs[0].slots, specs[3].slots, specs[3].primary, specs[3].epoch = "", "0-5460", None, 10
     before = clusters.build(*specs)
     specs[0].answers, specs[0].slots = True, "0-5460"
-    assert told(before, clusters.build(*specs)) == [("reachable", "10.0.0.1:7000 answers again")]
+    assert events_between(before, clusters.build(*specs)) == [("reachable", "10.0.0.1:7000 answers again")]
 
 
 def test_who_joins_and_leaves(clusters: Any) -> None:
     specs = clusters.three_shards()
     six, five = clusters.build(*specs), clusters.build(*specs[:5])
-    assert told(five, six) == [("joined", "10.0.0.6:7005 joined as a replica")]
-    assert told(six, five) == [("left", "10.0.0.6:7005 is no longer a member")]
+    assert events_between(five, six) == [("joined", "10.0.0.6:7005 joined as a replica")]
+    assert events_between(six, five) == [("left", "10.0.0.6:7005 is no longer a member")]
 
 
 def test_links_states_and_restarts(clusters: Any) -> None:
@@ -66,7 +66,7 @@ def test_links_states_and_restarts(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[3].info = {"master_link_status": "down", "run_id": "2"}
     specs[0].info = {"cluster_state": "fail"}
-    assert told(before, clusters.build(*specs)) == [
+    assert events_between(before, clusters.build(*specs)) == [
         ("state", "cluster_state is fail now"),
         ("restarted", "10.0.0.4:7003 was restarted"),
         ("link", "10.0.0.4:7003's link to its primary is down"),

@@ -49,11 +49,11 @@ def test_columns_that_do_not_fit_are_left_out(clusters: Any) -> None:
 
 def test_ids_are_whole_where_there_is_room(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
-    whole = clusters.node_id("a")
-    assert any(whole in line for line in shown(snapshot, 140, print_nodes))
+    full_id = clusters.node_id("a")
+    assert any(full_id in line for line in shown(snapshot, 140, print_nodes))
     narrow = shown(snapshot, 80, print_nodes)
-    assert not any(whole in line for line in narrow)
-    assert any(whole[:8] in line for line in narrow)
+    assert not any(full_id in line for line in narrow)
+    assert any(full_id[:8] in line for line in narrow)
 
 
 def test_failed_nodes_are_counted_apart_from_roles(clusters: Any) -> None:

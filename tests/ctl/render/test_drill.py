@@ -59,12 +59,12 @@ def test_the_terminal_shows_verdict_losses_and_outages(report: Report) -> None:
 
 
 def test_the_document_has_everything_and_is_json(report: Report) -> None:
-    told = json.loads(json.dumps(document(report)))
-    assert (told["drill"], told["verdict"], told["interrupted"]) == ("kill", "failed", True)
-    assert len(told["lost"]) == told["counts"]["lost"] == 30
-    assert told["milestones"][1] == {"name": "first PFAIL", "at_ms": 812.4, "node": "n"}
-    assert told["outages"][0]["over"] is False
-    assert told["victims"] == ["10.0.0.1:7000"]
+    parsed = json.loads(json.dumps(document(report)))
+    assert (parsed["drill"], parsed["verdict"], parsed["interrupted"]) == ("kill", "failed", True)
+    assert len(parsed["lost"]) == parsed["counts"]["lost"] == 30
+    assert parsed["milestones"][1] == {"name": "first PFAIL", "at_ms": 812.4, "node": "n"}
+    assert parsed["outages"][0]["over"] is False
+    assert parsed["victims"] == ["10.0.0.1:7000"]
 
 
 def test_a_page_of_markdown_escapes_its_tables(report: Report) -> None:

@@ -1,4 +1,4 @@
-"""Reports as pages of HTML: whole, without references, and with names as text."""
+"""Reports as pages of HTML: complete, without references, and with names as text."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def test_a_reshard_shows_the_slots_before_and_after(clusters: Any) -> None:
     move = Move(clusters.node_id("a"), clusters.node_id("b"), clusters.slots("0-99"), 5, 500)
     change = Change("reshard", "move 100 slots", Roster.of(before), (move,), ("Writes pause.",))
     specs[0].slots, specs[1].slots = "100-5460", "0-99 5461-10922"
-    told = [Progress(50, 100, 2, 5, 200, 500, 1.0, 3.0), Progress(100, 100, 5, 5, 500, 500, 2.0, 4.0)]
-    text = well_formed(change_page(change, "done", clusters.build(*specs), 2100, told))
+    reports = [Progress(50, 100, 2, 5, 200, 500, 1.0, 3.0), Progress(100, 100, 5, 5, 500, 500, 2.0, 4.0)]
+    text = well_formed(change_page(change, "done", clusters.build(*specs), 2100, reports))
     for expected in (
         "5,461 slots",
         "5,361 slots",

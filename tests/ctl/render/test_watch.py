@@ -76,9 +76,9 @@ def test_when_nobody_answers_the_last_known_nodes_stay(clusters: Any) -> None:
 
 def test_a_document_a_sample(clusters: Any) -> None:
     now = sample(clusters.build(*clusters.three_shards()))
-    told = document(None, now, [Happening("epoch", "text", ("id",))])
-    assert told["time"] == "2023-11-14T22:13:20.000Z"
-    assert told["events"] == [{"kind": "epoch", "text": "text", "nodes": ("id",)}]
-    nodes = told["nodes"]
+    result = document(None, now, [Happening("epoch", "text", ("id",))])
+    assert result["time"] == "2023-11-14T22:13:20.000Z"
+    assert result["events"] == [{"kind": "epoch", "text": "text", "nodes": ("id",)}]
+    nodes = result["nodes"]
     assert isinstance(nodes, list)
     assert nodes[0]["ops_per_s"] is None

@@ -26,8 +26,8 @@ class Watch:
     def __init__(self, lines: str = "", others: int = 2, *, me_first: bool = True) -> None:
         self.now_ms = 1_000_000
         text = f"myid {'0' if me_first else 'f':0<40}\nmonitor {NAME} {PRIMARY.ip} {PRIMARY.port} 2\n{lines}"
-        words = [line.split() for line in text.splitlines() if line.strip()]
-        state, settings = read(words, OUTSIDE, Random(1), self.now_ms)
+        directives = [line.split() for line in text.splitlines() if line.strip()]
+        state, settings = read(directives, OUTSIDE, Random(1), self.now_ms)
         self.core = Sentinel(settings, state, Random(1), self.now_ms)
         self.done: list[effects.Effect] = []
         self.silent: set[Address] = set()  # they take what is sent, and say nothing
@@ -115,11 +115,11 @@ class Watch:
 
     def events(self) -> list[str]:
         """Types of events since the last call."""
-        told = [effect.type for effect in self.done if isinstance(effect, effects.Event)]
+        types = [effect.type for effect in self.done if isinstance(effect, effects.Event)]
         self.done.clear()
-        return told
+        return types
 
-    def told(self, kind: type[effects.Effect]) -> list[effects.Effect]:
+    def effects_of(self, kind: type[effects.Effect]) -> list[effects.Effect]:
         """What was wanted of this kind since the last call of `events`."""
         return [effect for effect in self.done if isinstance(effect, kind)]
 

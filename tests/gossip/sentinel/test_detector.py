@@ -61,10 +61,10 @@ def test_who_refuses_is_down_and_the_log_says_why(watch, reply):
     watch.events()
     watch.replies[PRIMARY] = reply
     watch.advance(5_000)
-    assert [effect.text for effect in watch.told(Log)] == [
+    assert [effect.text for effect in watch.effects_of(Log)] == [
         f"10.0.0.1:6379 replies to PING with an error: {reply}"
     ]
-    assert len(watch.told(KillScript)) == reply.startswith("BUSY")
+    assert len(watch.effects_of(KillScript)) == reply.startswith("BUSY")
     assert watch.events() == ["+sdown"]
 
 
@@ -96,7 +96,7 @@ def test_down_by_quorum_when_others_agree(watch):
     asked = watch.now_ms
     watch.answer = lambda peer, _question: Answer(peer == watch.others[0])
     watch.advance(1_000)
-    assert watch.told(AskOther), "they are asked again and again"
+    assert watch.effects_of(AskOther), "they are asked again and again"
     assert "+odown" in watch.events()
     assert watch.master.odown_ms > asked
 

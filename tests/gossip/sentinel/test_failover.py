@@ -20,7 +20,7 @@ THIRD = Address("10.0.0.3", 6379)
 def orders(watch) -> list[tuple[str, Address | None]]:
     """Who was told to follow whom, by IP."""
     links = watch.core.state.links
-    return [(links[each.link].address.ip, each.address) for each in watch.told(Follow)]
+    return [(links[each.link].address.ip, each.address) for each in watch.effects_of(Follow)]
 
 
 def test_events_come_in_redis_order_and_clients_are_told_as_soon_as_there_is_a_primary(watch):
@@ -29,7 +29,7 @@ def test_events_come_in_redis_order_and_clients_are_told_as_soon_as_there_is_a_p
     watch.kill(PRIMARY)
     watch.advance(150)
     assert orders(watch) == [("10.0.0.2", None), ("10.0.0.3", SECOND)]
-    assert watch.told(ReconfigureClients) == [ReconfigureClients("main", True, PRIMARY, SECOND)]
+    assert watch.effects_of(ReconfigureClients) == [ReconfigureClients("main", True, PRIMARY, SECOND)]
     assert [each for each in watch.events() if each not in ("+role-change", "-role-change", "+sdown")] == [
         "+odown",
         "+new-epoch",
@@ -179,7 +179,7 @@ class TestByOrder:
         watch.core.failover("main", watch.now_ms)
         watch.carry_out()
         watch.advance(50)
-        (order,) = watch.told(HandOver)
+        (order,) = watch.effects_of(HandOver)
         assert order.replica == SECOND
         assert orders(watch) == []
         watch.reports[PRIMARY], watch.reports[SECOND] = (
@@ -218,7 +218,7 @@ class TestByOrder:
 
 
 class TestNews:
-    """What hellos and INFO tell of addresses."""
+    """What hellos and INFO report about addresses."""
 
     def test_a_replica_that_another_sentinel_promotes_is_left_alone(self, watch):
         """It says that it is a primary before the news of that has come."""
@@ -233,8 +233,8 @@ class TestNews:
         watch.events()
         for _ in range(3):
             watch.hear(watch.others[0], 0, master=Address("10.9.9.9", 6379))
-        (told,) = watch.told(Log)
-        assert "has 'main' at 10.9.9.9:6379, but this one has it at 10.0.0.1:6379" in told.text
+        (entry,) = watch.effects_of(Log)
+        assert "has 'main' at 10.9.9.9:6379, but this one has it at 10.0.0.1:6379" in entry.text
         assert watch.master.address == PRIMARY
 
     def test_a_name_that_has_another_address_is_the_same_replica(self, watch):

@@ -14,7 +14,7 @@ SERVER = ("10.0.0.2", 17000)
 
 
 class Recorder:
-    """A process that writes down what the network tells it."""
+    """A process that records its network events."""
 
     def __init__(self, machine: int) -> None:
         self.machine = machine

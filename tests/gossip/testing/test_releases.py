@@ -35,5 +35,7 @@ def test_its_names_and_parameters_are_accepted(release: Path) -> None:
         if isinstance(thing, EnumType) and not member:
             continue  # its parameters are Python's, and change with Python's version
         now = parameters(members(thing)[member[0]] if member else thing)
-        assert {word.rstrip("=") for word in before.split()} <= {word.rstrip("=") for word in now}, path
-        assert {word for word in now if not word.endswith("=")} <= set(before.split()), path
+        assert {parameter.rstrip("=") for parameter in before.split()} <= {
+            parameter.rstrip("=") for parameter in now
+        }, path
+        assert {parameter for parameter in now if not parameter.endswith("=")} <= set(before.split()), path

@@ -57,8 +57,8 @@ def start(
             directory = tmp_path / str(port)
             directory.mkdir()
             with (directory / "log").open("wb") as log:
-                words = ["--port", str(port), "--dir", str(directory), "--save", "", *arguments]
-                nodes.append(fork_node(words, output=log.fileno(), directory=directory))
+                argv = ["--port", str(port), "--dir", str(directory), "--save", "", *arguments]
+                nodes.append(fork_node(argv, output=log.fileno(), directory=directory))
         else:
             server = start_peer(name, "--repl-diskless-sync-delay", "0", *arguments)
             port, directory = server.port, server.directory

@@ -128,8 +128,8 @@ def test_a_cut_over_that_is_stopped_leaves_the_source_as_it_was(
     source.set("a", 1)
     work = getattr(SourceWrites, step)
 
-    async def stopped(writes: SourceWrites, *words: Any) -> Any:
-        result = await work(writes, *words)
+    async def stopped(writes: SourceWrites, *args: Any) -> Any:
+        result = await work(writes, *args)
         event(source)
         return result
 
@@ -145,7 +145,7 @@ def test_a_cut_over_that_is_stopped_leaves_the_source_as_it_was(
 def test_a_source_that_is_lost_while_it_closes_is_named(
     start: Any, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nobody knows then whether it refuses writes, and `--reopen` settles it."""
+    """Nobody knows then whether it refuses writes, and `--reopen` resolves that."""
     source = start("valkey-9/valkey-server")
     process = source.info("server")["process_id"]
     refuse = SourceWrites.refuse

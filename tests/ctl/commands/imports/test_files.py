@@ -1,4 +1,4 @@
-"""`import` of files as people have them: whole, in parts, cut by a crash, copied from a running server."""
+"""`import` of files as people have them: complete, in parts, cut by a crash, copied from a running server."""
 
 from __future__ import annotations
 
@@ -145,8 +145,8 @@ def test_files_that_cannot_be_imported_are_told_before_anything_is_written(
         assert in_cluster(target) == {}
         return said
 
-    def append(*words: bytes) -> Callable[[Path], object]:
-        data = b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
+    def append(*args: bytes) -> Callable[[Path], object]:
+        data = b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in args)
         return lambda path: path.write_bytes(path.read_bytes() + data)
 
     def damage(path: Path) -> None:

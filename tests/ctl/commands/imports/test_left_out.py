@@ -98,12 +98,12 @@ def test_other_databases_are_counted_when_one_was_chosen(
         three.set("three", 3)
     cut_over = import_live._cut_over
 
-    async def late(*words: Any) -> None:
+    async def late(*args: Any) -> None:
         """Writes while ctl follows."""
         with Redis(port=source.port, db=3) as three:
             three.incr("three")
         source.set("a", 1)
-        await cut_over(*words)
+        await cut_over(*args)
 
     monkeypatch.setattr(import_live, "_cut_over", late)
     done = target.json("import", source.address, "--cutover", "--yes", "--db", "0")

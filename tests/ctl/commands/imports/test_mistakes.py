@@ -56,9 +56,9 @@ def test_files_that_are_cut_off_too_new_or_empty(target: Any, saved: Path, tmp_p
         (tmp_path / "copy.rdb").write_bytes(data)
         return str(target("import", str(tmp_path / "copy.rdb"), "--yes", status=status))
 
-    whole = saved.read_bytes()
-    assert "is truncated: it ends early, after 500 bytes" in said_of(whole[:500], 1)
-    newer = said_of(b"REDIS0099" + whole[9:], 1)
+    intact = saved.read_bytes()
+    assert "is truncated: it ends early, after 500 bytes" in said_of(intact[:500], 1)
+    newer = said_of(b"REDIS0099" + intact[9:], 1)
     assert "A newer server" in newer
     assert "rdb-version-check" not in newer, "that is for nodes, not for ctl"
     assert "is empty" in said_of(b"", 0)

@@ -119,7 +119,7 @@ def test_a_server_that_cannot_make_a_snapshot_is_asked_why(start: Any, target: A
 
     def child() -> int:
         children = Path(f"/proc/{source.info('server')['process_id']}/task").glob("*/children")
-        return next((int(word) for path in children for word in path.read_text().split()), 0)
+        return next((int(pid) for path in children for pid in path.read_text().split()), 0)
 
     killer = threading.Thread(target=lambda: os.kill(wait_until(child, "it saves"), signal.SIGKILL))
     killer.start()

@@ -151,9 +151,9 @@ def running(*arguments: str) -> Iterator[str]:
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         try:
-            told = json.loads(process.stdout.readline())
-            assert "url" in told, told
-            yield told["url"]
+            document = json.loads(process.stdout.readline())
+            assert "url" in document, document
+            yield document["url"]
         finally:
             process.send_signal(signal.SIGINT)
             ended = process.wait(DEADLINE_S)

@@ -75,19 +75,19 @@ def test_without_leave_the_page_only_looks(small: Any, browser: Any, dashboard: 
     browser.open(dashboard("--dir", str(small.directory), "--interval", "0.2"))
     browser.until("document.querySelectorAll('#nodes .primary').length === 3")
     assert browser.run("return document.querySelector('#change').hidden")
-    told = browser.run(
+    result = browser.run(
         """const headers = {"Content-Type": "application/json"};
         return fetch("changes/resume", {method: "POST", headers, body: "{}"})
           .then((reply) => reply.json().then((document) => [reply.status, document.error]));"""
     )
-    assert told == [403, "this page is read-only"]
+    assert result == [403, "this page is read-only"]
 
 
 def test_the_terminal_can_leave_a_page_too(small: Any, tmp_path: Path) -> None:
     before = slots_of(small)
     first, _, last = (str(node.port) for node in small.cluster.nodes)
-    words = ("reshard", "--yes", "--from", first, "--to", last, "--slots", "50")
-    assert "no such directory" in small(*words, "--html", "/nonexistent/x.html", status=1)
+    args = ("reshard", "--yes", "--from", first, "--to", last, "--slots", "50")
+    assert "no such directory" in small(*args, "--html", "/nonexistent/x.html", status=1)
     assert slots_of(small) == before
-    small(*words, "--html", str(tmp_path / "moved.html"))
+    small(*args, "--html", str(tmp_path / "moved.html"))
     assert f"{before[0] - 50:,} slots" in (tmp_path / "moved.html").read_text()

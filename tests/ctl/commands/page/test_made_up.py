@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from ctl.commands.dashboard_site import Site
-from ctl.execute.dashboard.access import Gate
+from ctl.execute.dashboard.access import AccessControl
 from ctl.execute.dashboard.details import Closer
 from ctl.execute.dashboard.observer import Observer
 from ctl.execute.dashboard.web import listen, port_of, serve
@@ -101,15 +101,15 @@ def made_up(clusters: Any) -> Iterator[Callable[[int], str]]:
 
         async def run() -> None:
             cluster = MadeUp(clusters, shards)
-            observer, gate = Observer(cluster.sample, cluster.closer, None, 1.0), Gate(None, False)
+            observer, access = Observer(cluster.sample, cluster.closer, None, 1.0), AccessControl(None, False)
             await observer.first()
             observer.figures.extendleft(cluster.past(observer.look.now.at_s))
             listeners = await listen("127.0.0.1", 0)
-            addresses.append(f"http://127.0.0.1:{port_of(listeners)}/{gate.token}/")
+            addresses.append(f"http://127.0.0.1:{port_of(listeners)}/{access.token}/")
             async with trio.open_nursery() as nursery:
                 token = trio.lowlevel.current_trio_token()
                 ends.append(lambda: token.run_sync_soon(nursery.cancel_scope.cancel))
-                nursery.start_soon(serve, listeners, Site(gate, observer, None, 1.0).answer)
+                nursery.start_soon(serve, listeners, Site(access, observer, None, 1.0).answer)
                 nursery.start_soon(observer.run)
                 served.set()
 

@@ -38,8 +38,8 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     browser.until(f"{STATE} === 'ok good'")
     colours = browser.run(f"return {COLOURS}")
     victim, successor = ctl.cluster.nodes[0], ctl.cluster.nodes[3]
-    told = "import(new URL('words.js', location)).then(({ micros }) => [7, 1e4, 1e5, 2.5e6].map(micros))"
-    assert browser.run(f"return {told}") == ["7.0 µs", "10 ms", "100 ms", "2.5 s"]
+    script = "import(new URL('words.js', location)).then(({ micros }) => [7, 1e4, 1e5, 2.5e6].map(micros))"
+    assert browser.run(f"return {script}") == ["7.0 µs", "10 ms", "100 ms", "2.5 s"]
     for port in (victim.port, successor.port):  # a row out of sight has no innerText
         assert str(port) in browser.run("return document.querySelector('#nodes').textContent")
     browser.run(NOTE_CONTRADICTIONS)

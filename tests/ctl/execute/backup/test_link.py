@@ -56,7 +56,7 @@ async def node(
         nursery.cancel_scope.cancel()
 
 
-async def whole(address: Address, timeout_s: float = 5.0) -> tuple[bytes, Link]:
+async def read_snapshot(address: Address, timeout_s: float = 5.0) -> tuple[bytes, Link]:
     async with Fleet(Credentials()) as fleet:
         link = await open_link(fleet, address, timeout_s=timeout_s)
         try:
@@ -78,10 +78,10 @@ async def whole(address: Address, timeout_s: float = 5.0) -> tuple[bytes, Link]:
 )
 async def test_both_forms_of_a_snapshot_are_read(pieces: Sequence[bytes]) -> None:
     async with node(ANSWER, *pieces) as (address, heard):
-        data, link = await whole(address)
+        data, link = await read_snapshot(address)
     assert data == b"abcdef"
     assert (link.position.replication_id, link.position.offset) == ("i" * 40, 77)
-    assert any(b"rdb-only" in words for words in heard)
+    assert any(b"rdb-only" in args for args in heard)
 
 
 async def test_an_end_before_the_end_is_an_error() -> None:
@@ -89,16 +89,16 @@ async def test_an_end_before_the_end_is_an_error() -> None:
     for pieces in ([b"$6\r\nabc"], [b"$EOF:" + MARK + b"\r\nabcdef" + MARK[:39]], []):
         async with node(ANSWER, *pieces, stays=False, dies=True) as (address, _):
             with pytest.raises(ConnectionLost):
-                await whole(address)
+                await read_snapshot(address)
         async with node(ANSWER, *pieces, stays=False) as (address, _):
             with pytest.raises(RefusedError, match="it aborted the transfer; its log says why"):
-                await whole(address)
+                await read_snapshot(address)
 
 
 async def test_silence_is_an_error() -> None:
     async with node(ANSWER, b"$6\r\nabc") as (address, _):
         with pytest.raises(TimedOut, match="sent nothing"):
-            await whole(address, timeout_s=0.1)
+            await read_snapshot(address, timeout_s=0.1)
 
 
 @pytest.mark.parametrize(
@@ -112,5 +112,5 @@ async def test_silence_is_an_error() -> None:
 async def test_a_refusal_is_told(answer: bytes, passing: bool) -> None:
     async with node(answer) as (address, _):
         with pytest.raises(RefusedError) as caught:
-            await whole(address)
+            await read_snapshot(address)
     assert caught.value.passing == passing

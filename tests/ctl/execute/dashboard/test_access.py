@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from ctl.execute.dashboard.access import Gate
+from ctl.execute.dashboard.access import AccessControl
 from ctl.execute.dashboard.web import Request
 
 HERE = {"host": "127.0.0.1:8700"}
@@ -17,37 +17,39 @@ def ask(path: str, method: str = "GET", **headers: str) -> Request:
     return Request(method, path, {**HERE, **named}, b"")
 
 
-def status(gate: Gate, request: Request) -> int | None:
-    refusal = gate.refusal(request)
+def status(access: AccessControl, request: Request) -> int | None:
+    refusal = access.refusal(request)
     return refusal.status if refusal else None
 
 
 def test_the_address_needs_the_token() -> None:
-    gate = Gate(None, False)
-    assert status(gate, ask(f"/{gate.token}/")) is None
-    assert status(gate, ask(f"/{gate.token}/page.js")) is None
-    assert [status(gate, ask(path)) for path in ("/", "/page.js", f"/{gate.token[:-1]}/", "/ü/")] == [403] * 4
+    access = AccessControl(None, False)
+    assert status(access, ask(f"/{access.token}/")) is None
+    assert status(access, ask(f"/{access.token}/page.js")) is None
+    assert [status(access, ask(path)) for path in ("/", "/page.js", f"/{access.token[:-1]}/", "/ü/")] == [
+        403
+    ] * 4
 
 
 @pytest.mark.parametrize("host", ["localhost:9", "127.0.0.1", "[::1]:8700", "127.0.0.2:1"])
 def test_names_of_this_machine_are_answered_as_a_tunnel_may_have_another_port(host: str) -> None:
-    gate = Gate(None, False)
-    assert status(gate, ask(f"/{gate.token}/", host=host)) is None
+    access = AccessControl(None, False)
+    assert status(access, ask(f"/{access.token}/", host=host)) is None
 
 
 @pytest.mark.parametrize("host", ["shoal.example:8700", "10.0.0.1:8700", "127.0.0.1.example", ""])
 def test_a_strangers_name_for_this_machine_is_refused(host: str) -> None:
-    gate = Gate(None, False)
-    assert status(gate, ask(f"/{gate.token}/", host=host)) == 403
+    access = AccessControl(None, False)
+    assert status(access, ask(f"/{access.token}/", host=host)) == 403
 
 
 def test_the_address_that_a_browser_is_started_with_works_once() -> None:
-    gate = Gate(None, False)
-    request = ask(f"/{gate.once}")
-    reply = gate.refusal(request)
+    access = AccessControl(None, False)
+    request = ask(f"/{access.once}")
+    reply = access.refusal(request)
     assert reply is not None
-    assert (reply.status, reply.headers["Location"]) == (303, f"/{gate.token}/")
-    assert status(gate, request) == 403
+    assert (reply.status, reply.headers["Location"]) == (303, f"/{access.token}/")
+    assert status(access, request) == 403
 
 
 @pytest.mark.parametrize(
@@ -61,19 +63,19 @@ def test_the_address_that_a_browser_is_started_with_works_once() -> None:
     ],
 )
 def test_only_the_page_itself_may_change_something(headers: dict[str, str], expected: int | None) -> None:
-    gate = Gate(None, False)
-    assert status(gate, ask(f"/{gate.token}/changes", "POST", **headers)) == expected
+    access = AccessControl(None, False)
+    assert status(access, ask(f"/{access.token}/changes", "POST", **headers)) == expected
 
 
 def test_other_hosts_need_the_password_as_well() -> None:
-    gate = Gate("geheim:ü", True)
-    path = f"/{gate.token}/"
+    access = AccessControl("geheim:ü", True)
+    path = f"/{access.token}/"
 
-    def basic(words: str) -> str:
-        return f"Basic {base64.b64encode(words.encode()).decode()}"
+    def basic(login: str) -> str:
+        return f"Basic {base64.b64encode(login.encode()).decode()}"
 
-    assert status(gate, ask(path, host="shoal.example")) == 401
-    assert status(gate, ask(path, authorization=basic("shoal:geheim"))) == 401
-    assert status(gate, ask(path, authorization="Basic ü")) == 401
-    assert status(gate, ask("/", authorization=basic("shoal:geheim:ü"))) == 403
-    assert status(gate, ask(path, host="shoal.example", authorization=basic("shoal:geheim:ü"))) is None
+    assert status(access, ask(path, host="shoal.example")) == 401
+    assert status(access, ask(path, authorization=basic("shoal:geheim"))) == 401
+    assert status(access, ask(path, authorization="Basic ü")) == 401
+    assert status(access, ask("/", authorization=basic("shoal:geheim:ü"))) == 403
+    assert status(access, ask(path, host="shoal.example", authorization=basic("shoal:geheim:ü"))) is None

@@ -12,7 +12,7 @@ import trio
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.dashboard import changer as module
-from ctl.execute.dashboard.changer import Changer, environment_of, words_of
+from ctl.execute.dashboard.changer import Changer, args_of, environment_of
 from ctl.execute.fleet import Credentials
 from ctl.execute.tls import TlsOptions
 from ctl.snapshot import Address
@@ -20,20 +20,20 @@ from ctl.snapshot import Address
 # Writes the plan that it is told to, and says what it was given. What changes something waits for Ctrl-C.
 STAND_IN = """
 import json, signal, sys, time
-words = sys.argv[1:]
+args = sys.argv[1:]
 def end(*_):
     print(json.dumps({"error": "stopped", "hint": "resume"})); sys.exit(130)
 signal.signal(signal.SIGINT, end)
-for word in words:
-    if word.startswith("--out="):
-        open(word[6:], "w").write("{}")
-        words = [each for each in words if not each.startswith("--out=")]
-        print(json.dumps({"words": words, "typed": sys.stdin.read()}))
+for arg in args:
+    if arg.startswith("--out="):
+        open(arg[6:], "w").write("{}")
+        args = [each for each in args if not each.startswith("--out=")]
+        print(json.dumps({"args": args, "typed": sys.stdin.read()}))
         sys.exit()
-if words[0] == "rollback":
+if args[0] == "rollback":
     sys.exit(print("half a docum"))
 print(end="", flush=True)
-open(words[-1] + ".begun", "w").close()
+open(args[-1] + ".begun", "w").close()
 time.sleep(600)
 """
 
@@ -61,12 +61,12 @@ def stand_in(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_words_are_never_options_of_their_own(
     verb: str, values: Mapping[str, str], expected: list[str]
 ) -> None:
-    assert words_of(verb, values) == (expected, "")
+    assert args_of(verb, values) == (expected, "")
 
 
 def test_a_password_is_not_among_the_words() -> None:
     values = {"name": "requirepass", "value": "secret"}
-    assert words_of("set-config", values) == (["set-config", "--stdin", "--", "requirepass"], "secret")
+    assert args_of("set-config", values) == (["set-config", "--stdin", "--", "requirepass"], "secret")
 
 
 FORBIDDEN = [("destroy", {}), ("reshard", {"out": "/x"}), ("call", {"": "FLUSHALL"})]
@@ -75,7 +75,7 @@ FORBIDDEN = [("destroy", {}), ("reshard", {"out": "/x"}), ("call", {"": "FLUSHAL
 @pytest.mark.parametrize(("verb", "values"), FORBIDDEN)
 def test_nothing_else_can_be_asked_for(verb: str, values: Mapping[str, str]) -> None:
     with pytest.raises(UsageError):
-        words_of(verb, values)
+        args_of(verb, values)
 
 
 def test_how_to_get_in_is_passed_on_where_no_other_user_sees_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -98,7 +98,7 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
     changer = Changer({}, nursery, tmp_path)
     first, _ = await changer.plan("reshard", {"slots": "1", "to": "a:1"})
     number, planned = await changer.plan("remove-node", {"node": "a b"})
-    assert planned.document == {"words": ["remove-node", "--dry-run", "--json", "--", "a b"], "typed": ""}
+    assert planned.document == {"args": ["remove-node", "--dry-run", "--json", "--", "a b"], "typed": ""}
     assert planned.command == "ctl cluster remove-node -- 'a b'"
     with pytest.raises(CtlError, match="not the latest"):
         changer.run(first)

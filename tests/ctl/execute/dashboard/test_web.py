@@ -14,8 +14,8 @@ from ctl.execute.dashboard.web import BODY_MAX, Reply, Request, listen, port_of,
 async def answer(request: Request) -> Reply:
     if request.path == "/pieces":
         return Reply(200, "text/plain", pieces())
-    words = f"{request.method} {request.path} {request.headers['host']} {request.body.decode()}"
-    return Reply(200, "text/plain", words.encode(), {"X-More": "yes"})
+    text = f"{request.method} {request.path} {request.headers['host']} {request.body.decode()}"
+    return Reply(200, "text/plain", text.encode(), {"X-More": "yes"})
 
 
 async def pieces() -> AsyncGenerator[bytes, None]:
@@ -23,7 +23,7 @@ async def pieces() -> AsyncGenerator[bytes, None]:
     yield b"two"
 
 
-async def told(nursery: trio.Nursery, sent: bytes) -> bytes:
+async def response_to(nursery: trio.Nursery, sent: bytes) -> bytes:
     """All that the server says until it closes the connection."""
     listeners = await listen("127.0.0.1", 0)
     nursery.start_soon(serve, listeners, answer)
@@ -66,7 +66,7 @@ async def test_one_connection_serves_several_requests(nursery: trio.Nursery) -> 
         b"POST /c HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nhi"
         b"GET /pieces HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
     )
-    assert bodies(await told(nursery, sent)) == [
+    assert bodies(await response_to(nursery, sent)) == [
         (200, b"GET /a x "),
         (200, b"POST /c x hi"),
         (200, b"one two"),
@@ -76,20 +76,20 @@ async def test_one_connection_serves_several_requests(nursery: trio.Nursery) -> 
 @pytest.mark.parametrize("path", [b"/a", b"/pieces"])
 async def test_head_gets_no_body(nursery: trio.Nursery, path: bytes) -> None:
     then = b"GET /b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
-    received = await told(nursery, b"HEAD %b HTTP/1.1\r\nHost: x\r\n\r\n" % path + then)
+    received = await response_to(nursery, b"HEAD %b HTTP/1.1\r\nHost: x\r\n\r\n" % path + then)
     head, _, rest = received.partition(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 200")
     assert bodies(rest) == [(200, b"GET /b x ")]
 
 
 async def test_what_is_no_request_is_refused_and_the_connection_ends(nursery: trio.Nursery) -> None:
-    assert (await told(nursery, b"*1\r\n\r\n")).startswith(b"HTTP/1.1 400 ")
+    assert (await response_to(nursery, b"*1\r\n\r\n")).startswith(b"HTTP/1.1 400 ")
 
 
 async def test_a_large_body_is_refused(nursery: trio.Nursery) -> None:
     size = BODY_MAX + 1
     sent = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size + b"x" * size
-    assert (await told(nursery, sent)).startswith(b"HTTP/1.1 413 ")
+    assert (await response_to(nursery, sent)).startswith(b"HTTP/1.1 413 ")
 
 
 async def test_a_client_that_leaves_ends_its_connection_alone(nursery: trio.Nursery) -> None:

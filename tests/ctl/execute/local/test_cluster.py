@@ -142,7 +142,7 @@ JSON_LINE = '{"pid":%d,"role":"primary","timestamp":"1795242588023","level":"war
 )
 def test_the_last_words_of_a_log(tmp_path: Path, text: str, said: str) -> None:
     (tmp_path / "log").write_text(text)
-    assert local.last_words(tmp_path / "log", 12) == said
+    assert local.last_log_message(tmp_path / "log", 12) == said
 
 
 def running() -> Process:

@@ -8,7 +8,7 @@ from ctl.execute.local import forerunner
 
 
 @pytest.mark.parametrize(
-    ("words", "times"),
+    ("command_line", "times"),
     [
         ("cluster create", 1),
         ("cluster create --nodes 9 --dir x", 1),
@@ -21,9 +21,11 @@ from ctl.execute.local import forerunner
         ("", 0),
     ],
 )
-def test_only_who_starts_nodes_begins_it(monkeypatch: pytest.MonkeyPatch, words: str, times: int) -> None:
+def test_only_who_starts_nodes_begins_it(
+    monkeypatch: pytest.MonkeyPatch, command_line: str, times: int
+) -> None:
     begun: list[object] = []
     monkeypatch.setattr(forerunner, "begin", begun.append)
     monkeypatch.setattr(forerunner, "_begun", [])
-    forerunner.begin_for(words.split())
+    forerunner.begin_for(command_line.split())
     assert len(begun) == times

@@ -107,17 +107,17 @@ async def test_forks_begin_when_they_are_noted_down(tmp_path: Path) -> None:
 
 
 async def test_forks_end_when_they_were_not_noted_down(tmp_path: Path) -> None:
-    noted: list[Process] = []
+    recorded: list[Process] = []
 
     def start_and_stop() -> None:
         with spawn_forks(begin([sys.executable, "-c", FORKING]), NODES, tmp_path / "log") as processes:
-            noted.extend(processes)
+            recorded.extend(processes)
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         start_and_stop()
-    assert len(noted) == 2
-    await wait_until_async(lambda: not any(map(is_running, noted)), "both have ended")
+    assert len(recorded) == 2
+    await wait_until_async(lambda: not any(map(is_running, recorded)), "both have ended")
 
 
 @pytest.mark.parametrize("memory", [True, False])

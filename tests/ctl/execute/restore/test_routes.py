@@ -54,7 +54,7 @@ async def test_each_goes_to_the_owner_of_its_slot_and_answers_keep_their_order(m
     answers = await routes.send([16383, 0, 6000, 1], [("A",), ("B",), ("C",), ("D",)])
     assert [answer.reply for answer in answers] == [b"7002", b"7000", b"7001", b"7000"]
     assert not any(answer.again for answer in answers)
-    assert [words for port, words in nodes.asked if port == 7000] == [["B"], ["D"]]
+    assert [args for port, args in nodes.asked if port == 7000] == [["B"], ["D"]]
 
 
 async def test_moved_is_followed_and_remembered(made: Any) -> None:

@@ -26,7 +26,7 @@ SLOTS = [100, 101, 102]
 
 
 def unlocked() -> None:
-    """A guard: nobody else changes these clusters."""
+    """A lock check: nobody else changes these clusters."""
 
 
 def test_groups_are_ascending_and_bounded() -> None:
@@ -54,21 +54,21 @@ async def test_all_keys_arrive_and_all_nodes_agree(three: Any) -> None:
     keys = {}
     for slot in SLOTS:
         keys.update(await three.put(route.source, slot, 450))
-    told: list[Moved] = []
+    reports: list[Moved] = []
     async with Fleet(Credentials()) as fleet:
-        await Mover(fleet, nodes, Credentials(), told.append, guard=unlocked).move(route, SLOTS)
+        await Mover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
         await agreed(fleet, nodes, dict.fromkeys(SLOTS, route.target_id))
     assert await three.values(route.target, keys) == keys
     assert [await three.call(route.source, "CLUSTER", "COUNTKEYSINSLOT", slot) for slot in SLOTS] == [0] * 3
-    assert sum(each.keys for each in told) == len(keys)
-    assert sum(each.slots for each in told) == 3
-    assert sum(each.size_bytes for each in told) > 50 * len(keys)
+    assert sum(each.keys for each in reports) == len(keys)
+    assert sum(each.slots for each in reports) == 3
+    assert sum(each.size_bytes for each in reports) > 50 * len(keys)
 
 
 async def test_moving_again_is_harmless(three: Any) -> None:
     route, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
-        mover = Mover(fleet, nodes, Credentials(), guard=unlocked)
+        mover = Mover(fleet, nodes, Credentials(), check_lock=unlocked)
         await mover.move(route, SLOTS)
         await mover.move(route, SLOTS)
         await agreed(fleet, nodes, dict.fromkeys(SLOTS, route.target_id))
@@ -81,7 +81,7 @@ async def test_a_slot_of_a_third_node_is_not_touched(three: Any) -> None:
     theirs = next(iter(third.line.slots))
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match=f"slot {theirs} is owned neither by"):
-            await Mover(fleet, nodes, Credentials(), guard=unlocked).move(route, [theirs])
+            await Mover(fleet, nodes, Credentials(), check_lock=unlocked).move(route, [theirs])
 
 
 async def test_a_large_key_is_a_batch_of_its_own(three: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,10 +90,10 @@ async def test_a_large_key_is_a_batch_of_its_own(three: Any, monkeypatch: pytest
     large = next(iter(keys))
     await three.call(route.source, "SET", large, b"x" * 200_000)
     monkeypatch.setattr(slot_move, "BATCH_BYTES", 10_000)
-    told: list[Moved] = []
+    reports: list[Moved] = []
     async with Fleet(Credentials()) as fleet:
-        await Mover(fleet, nodes, Credentials(), told.append, guard=unlocked).move(route, SLOTS)
-    assert [each.keys for each in told if each.size_bytes > 200_000] == [1]
+        await Mover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
+    assert [each.keys for each in reports if each.size_bytes > 200_000] == [1]
 
 
 async def test_a_copy_that_a_cut_off_move_left_is_replaced_when_that_is_known(three: Any) -> None:
@@ -109,7 +109,7 @@ async def test_a_copy_that_a_cut_off_move_left_is_replaced_when_that_is_known(th
     await three.call(route.source, "SET", second, "newer")
     keys[second] = b"newer"
     async with Fleet(Credentials()) as fleet:
-        mover = Mover(fleet, nodes, Credentials(), guard=unlocked)
+        mover = Mover(fleet, nodes, Credentials(), check_lock=unlocked)
         with pytest.raises(BothSidesError, match="with different values") as caught:
             await mover.move(route, [slot])
         assert caught.value.key == second
@@ -126,7 +126,7 @@ async def test_who_does_not_answer_ends_it(three: Any, free_port: Any) -> None:
     )
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match="connection refused") as caught:
-            await Mover(fleet, nodes, Credentials(), guard=unlocked).move(gone, SLOTS)
+            await Mover(fleet, nodes, Credentials(), check_lock=unlocked).move(gone, SLOTS)
     assert caught.value.status == 3
 
 
@@ -138,7 +138,7 @@ async def test_the_guard_is_asked_before_anything_is_changed(three: Any) -> None
 
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match="the lock is lost"):
-            await Mover(fleet, nodes, Credentials(), guard=refuse).move(route, SLOTS)
+            await Mover(fleet, nodes, Credentials(), check_lock=refuse).move(route, SLOTS)
     for node in nodes:
         nodes_text = await three.call(node, "CLUSTER", "NODES")
         assert b"[" not in nodes_text
@@ -161,7 +161,7 @@ class Recorder(Fleet):
     async def pipeline(
         self, address: Any, commands: Any, *, timeout_s: Any = None, lane: int = 0, db: int = 0
     ) -> Any:
-        assert all(words[4] == db for words in commands if words[0] == "MIGRATE"), "to the same database"
+        assert all(args[4] == db for args in commands if args[0] == "MIGRATE"), "to the same database"
         self.sent += [(lane, command[0]) for command in commands]
         return [b"OK" if command[0] == "MIGRATE" else 100 for command in commands]
 
@@ -171,9 +171,9 @@ async def test_a_shoal_source_is_not_measured_and_migrates_on_several_lanes(ours
     """MIGRATE stops a redis-server, so its keys are sent in batches of known size, one after another."""
     node = Address("127.0.0.1", 7000)
     route = Route("a" * 40, node, "b" * 40, Address("127.0.0.1", 7001), Address("127.0.0.1", 7001))
-    told: list[Moved] = []
+    reports: list[Moved] = []
     fleet = Recorder()
-    mover = Mover(fleet, [node], Credentials(), told.append, guard=unlocked)
+    mover = Mover(fleet, [node], Credentials(), reports.append, check_lock=unlocked)
     if ours:
         mover._in_slices.add(node)
     listed = {
@@ -185,11 +185,11 @@ async def test_a_shoal_source_is_not_measured_and_migrates_on_several_lanes(ours
     assert len(migrated) == 6
     assert set(migrated) == (set(range(slot_move.LANES)) if ours else {0})
     assert ("MEMORY" in {name for _, name in fleet.sent}) is not ours
-    assert sum(each.size_bytes for each in told) == 18 * (70 if ours else 100)
+    assert sum(each.size_bytes for each in reports) == 18 * (70 if ours else 100)
 
 
 class Forgetful(Fleet):
-    """A node that misses a replica's word for so many pipelines."""
+    """A node that misses a replica's acknowledgement for so many pipelines."""
 
     def __init__(self, count: int) -> None:
         super().__init__(Credentials())
@@ -204,6 +204,6 @@ class Forgetful(Fleet):
 async def test_a_replica_that_dies_while_slots_are_opened_does_not_end_the_move() -> None:
     node = Address("127.0.0.1", 7000)
     stable = [(slot, "STABLE") for slot in SLOTS]
-    await Mover(Forgetful(2), [node], Credentials(), guard=unlocked)._setslot(node, stable)
+    await Mover(Forgetful(2), [node], Credentials(), check_lock=unlocked)._setslot(node, stable)
     with pytest.raises(CtlError, match="refused CLUSTER SETSLOT 101 STABLE: NOREPLICAS"):
-        await Mover(Forgetful(3), [node], Credentials(), guard=unlocked)._setslot(node, stable)
+        await Mover(Forgetful(3), [node], Credentials(), check_lock=unlocked)._setslot(node, stable)

@@ -40,8 +40,8 @@ def test_one_that_is_too_old_is_a_warning(clusters: Any) -> None:
     assert found.code == "backup-too-old"
     assert found.text == "the last good backup is 3 days old, and should be at most 24 h"
     assert condition(snapshot) == "warning"
-    told = machine.cluster(snapshot)["last_backup"]
-    assert told == {
+    reported = machine.cluster(snapshot)["last_backup"]
+    assert reported == {
         "at_s": NOW_S - 3 * DAY_S, "age_s": 3 * DAY_S, "max_age_s": DAY_S, "too_old": True,
     }  # fmt: skip
 

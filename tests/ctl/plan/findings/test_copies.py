@@ -1,4 +1,4 @@
-"""ctl.plan.findings.copies: both sides tell of copied nodes."""
+"""ctl.plan.findings.copies: both sides report copied nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ctl.plan.findings.slots: owners, open slots, keys in the wrong place."""
+"""ctl.plan.findings.slots: owners, open slots, keys on the wrong node."""
 
 from __future__ import annotations
 

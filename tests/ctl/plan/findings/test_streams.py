@@ -9,7 +9,7 @@ import pytest
 from ctl.plan.check import check
 
 
-def told(clusters: Any, **info: str) -> list[tuple[str, str, str, str]]:
+def findings_of(clusters: Any, **info: str) -> list[tuple[str, str, str, str]]:
     """Severity, code, text and action of what is found about one replica with these fields of INFO."""
     specs = clusters.three_shards()
     specs[3].info |= info
@@ -31,7 +31,7 @@ def told(clusters: Any, **info: str) -> list[tuple[str, str, str, str]]:
 )
 def test_a_replica_that_has_stopped(clusters: Any, error: str, action: str) -> None:
     """That it has no link follows from it, and is not said again."""
-    found = told(
+    found = findings_of(
         clusters, server_name="shoal", master_link_status="down", master_stream_error=error,
         unexpected_error_replies="1",
     )  # fmt: skip
@@ -54,16 +54,16 @@ def test_a_failed_primary_is_not_said_to_be_replaced_by_it(clusters: Any) -> Non
 
 
 def test_one_that_has_copied_all_data_since(clusters: Any) -> None:
-    [found] = told(clusters, server_name="shoal", unexpected_error_replies="2")
+    [found] = findings_of(clusters, server_name="shoal", unexpected_error_replies="2")
     assert found == ("info", "stream-error", "10.0.0.4:7003 could not apply 2 commands since it started", "")
 
 
 @pytest.mark.parametrize("name", [{}, {"server_name": "valkey"}])
 def test_servers_that_go_on_without_a_command(clusters: Any, name: dict[str, str]) -> None:
-    [(severity, _, text, action)] = told(clusters, **name, unexpected_error_replies="1")
+    [(severity, _, text, action)] = findings_of(clusters, **name, unexpected_error_replies="1")
     assert (severity, text) == ("warning", "10.0.0.4:7003 has skipped 1 command that it could not apply")
     assert "dump.rdb" in action
 
 
 def test_nothing_is_said_of_a_healthy_one(clusters: Any) -> None:
-    assert told(clusters, server_name="shoal", unexpected_error_replies="0") == []
+    assert findings_of(clusters, server_name="shoal", unexpected_error_replies="0") == []

@@ -32,13 +32,13 @@ class Watched:
     infos: Mapping[int, Mapping[str, str] | None] = field(default_factory=dict)
     sentinels: Mapping[int, Mapping[str, Any] | None] = field(default_factory=dict)
     servers: Sequence[Address] = tuple(SERVERS)
-    places: Sequence[Address] = tuple(SENTINELS)
+    addresses: Sequence[Address] = tuple(SENTINELS)
 
     def build(self) -> SentinelSnapshot:
-        views = [view for number in range(len(self.places)) if (view := self._view(number)) is not None]
+        views = [view for number in range(len(self.addresses)) if (view := self._view(number)) is not None]
         silent = {
-            place: "connection refused"
-            for number, place in enumerate(self.places)
+            address: "connection refused"
+            for number, address in enumerate(self.addresses)
             if self.sentinels.get(number, {}) is None
         }
         infos = {
@@ -56,12 +56,12 @@ class Watched:
             return None
         primary = {**instance(self.servers[0], flags="master"), **SETTINGS, **changes.get("primary", {})}
         peers = [
-            instance(place, flags="sentinel", runid=f"{other}" * 40)
-            for other, place in enumerate(self.places)
+            instance(address, flags="sentinel", runid=f"{other}" * 40)
+            for other, address in enumerate(self.addresses)
             if other != number and other not in changes.get("unknown", ())
         ]
         return SentinelView(
-            address=self.places[number],
+            address=self.addresses[number],
             sentinel_id=f"{number}" * 40,
             info={"sentinel_tilt": "0", **changes.get("info", {})},
             primary={} if changes.get("watches") is False else primary,

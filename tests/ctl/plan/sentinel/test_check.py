@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from ctl.plan.findings.finding import Finding
-from ctl.plan.sentinel.check import check, in_own_words
-from ctl.plan.sentinel.settle import unsettled
+from ctl.plan.sentinel.check import check, for_standalone
+from ctl.plan.sentinel.convergence import unmet_condition
 from ctl.snapshot import Address
 
 
@@ -19,7 +19,7 @@ def codes(watched: Any, **what: Any) -> set[str]:
 def test_what_is_well_has_no_findings(watched: Any) -> None:
     snapshot = watched().build()
     assert check(snapshot) == []
-    assert unsettled(snapshot, servers=3, sentinels=3) is None
+    assert unmet_condition(snapshot, servers=3, sentinels=3) is None
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_what_is_well_has_no_findings(watched: Any) -> None:
 )  # fmt: skip
 def test_a_fault_is_found_and_waited_for(watched: Any, what: Any, code: str, missing: str | None) -> None:
     assert codes(watched, **what) == {code}
-    assert unsettled(watched(**what).build(), servers=3, sentinels=3) == missing
+    assert unmet_condition(watched(**what).build(), servers=3, sentinels=3) == missing
 
 
 @pytest.mark.parametrize(
@@ -70,10 +70,10 @@ def test_who_is_to_replace_a_primary_depends_on_how_many_sentinels_are_left(
 
 def test_what_is_too_few(watched: Any) -> None:
     one = [Address("10.0.0.1", 26379)]
-    assert codes(watched, places=one) == {"few-sentinels"}
+    assert codes(watched, addresses=one) == {"few-sentinels"}
     assert codes(watched, servers=[Address("10.0.0.1", 6379)]) == {"no-replica"}
     crowded = [Address("10.0.0.1", port) for port in (26379, 26380, 26381)]
-    assert codes(watched, places=crowded) == {"sentinels-share-hosts"}
+    assert codes(watched, addresses=crowded) == {"sentinels-share-hosts"}
 
 
 def test_a_primary_that_a_quorum_misses_is_failed(watched: Any) -> None:
@@ -97,4 +97,4 @@ def test_a_primary_that_a_quorum_misses_is_failed(watched: Any) -> None:
     ],
 )
 def test_advice_is_for_servers_that_are_in_no_cluster(action: str, said: str) -> None:
-    assert in_own_words(Finding("info", "any", "", "", action=action)).action == said
+    assert for_standalone(Finding("info", "any", "", "", action=action)).action == said

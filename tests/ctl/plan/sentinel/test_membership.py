@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ctl.errors import EXIT_FAILED, EXIT_USAGE
-from ctl.plan.sentinel.membership import plan_removal, refuse_unless_free
+from ctl.plan.sentinel.membership import plan_removal, require_unused
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address
 
@@ -48,8 +48,8 @@ def test_who_is_needed_stays(watched: Any, name: str, said: str, status: int) ->
 )
 def test_who_has_something_to_lose_becomes_no_replica(watched: Any, info: str, said: str) -> None:
     with pytest.raises(PlanError, match=said):
-        refuse_unless_free(watched().build(), Address("10.0.0.9", 6379), info)
+        require_unused(watched().build(), Address("10.0.0.9", 6379), info)
 
 
 def test_an_empty_server_may_become_a_replica(watched: Any) -> None:
-    refuse_unless_free(watched().build(), Address("10.0.0.9", 6379), "role:master\nrun_id:abc\n")
+    require_unused(watched().build(), Address("10.0.0.9", 6379), "role:master\nrun_id:abc\n")

@@ -1,6 +1,6 @@
-"""Whether nodes have room, below their maxmemory, for the data that a change would give them.
+"""Whether nodes have capacity, below their maxmemory, for the data that a change would give them.
 
-A node without room evicts its own keys or refuses writes. A replica evicts nothing by default, but does so
+A full node evicts its own keys or refuses writes. A replica evicts nothing by default, but does so
 as soon as it is promoted, so its limit counts too. Slots that a node gives away in the same change are not
 subtracted, since they may leave later than the others arrive.
 """
@@ -23,7 +23,7 @@ REMEDY = (
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class Capacity:
     """A node's memory. `limit_bytes` is 0 without a limit. The replication backlog may still grow by
     `backlog_free_bytes`, which counts towards the limit.
     """
@@ -35,7 +35,7 @@ class Room:
     backlog_free_bytes: int
 
     @classmethod
-    def of(cls, address: Address, info: Mapping[str, str]) -> Room:
+    def of(cls, address: Address, info: Mapping[str, str]) -> Capacity:
         def number(name: str) -> int:
             return int(info.get(name, 0))
 
@@ -65,33 +65,35 @@ class Room:
         )
 
 
-def limited_nodes(snapshot: ClusterSnapshot, primary: str) -> list[Room]:
+def limited_nodes(snapshot: ClusterSnapshot, primary: str) -> list[Capacity]:
     """The nodes of a primary's shard that answer and have a maxmemory."""
     members = (snapshot.member(primary), *snapshot.replicas_of(primary))
-    rooms = (Room.of(each.view.address, each.view.info) for each in members if each and each.view)
-    return [room for room in rooms if room.limit_bytes]
+    capacities = (Capacity.of(each.view.address, each.view.info) for each in members if each and each.view)
+    return [capacity for capacity in capacities if capacity.limit_bytes]
 
 
 def may_evict(snapshot: ClusterSnapshot, node: str) -> bool:
     """Whether the node evicts keys when it is full."""
     member = snapshot.member(node)
-    return bool(member and member.view and Room.of(member.view.address, member.view.info).evicts)
+    return bool(member and member.view and Capacity.of(member.view.address, member.view.info).evicts)
 
 
 def shortages(
     snapshot: ClusterSnapshot, moves: Iterable[Move], replicas: Iterable[tuple[NodeView, str]]
 ) -> Iterator[str]:
-    """A sentence for each node without room. `replicas` are nodes, each with the id of its future primary."""
+    """A sentence for each node that lacks capacity. `replicas` pairs nodes with their future primary ids."""
     incoming = Counter[str]()
     for move in moves:
         incoming[move.target] += move.size_bytes or 0
     for target, data_bytes in incoming.items():
-        yield from filter(None, (room.shortage(data_bytes) for room in limited_nodes(snapshot, target)))
+        yield from filter(
+            None, (capacity.shortage(data_bytes) for capacity in limited_nodes(snapshot, target))
+        )
     for view, primary in replicas:
         member = snapshot.member(primary)
         if member is None or member.view is None:
             continue
-        own, theirs = Room.of(view.address, view.info), Room.of(member.view.address, member.view.info)
+        own, theirs = Capacity.of(view.address, view.info), Capacity.of(member.view.address, member.view.info)
         data_bytes = theirs.used_bytes + incoming[primary]
         data_bytes = min(data_bytes, theirs.limit_bytes or data_bytes)  # a full cache hovers around its limit
         if 0 < own.limit_bytes < data_bytes:
@@ -101,7 +103,7 @@ def shortages(
             )
 
 
-def refuse_shortages(found: Sequence[str]) -> None:
+def require_no_shortages(found: Sequence[str]) -> None:
     """Raises PlanError unless `found` is empty."""
     if found:
         raise PlanError("; ".join(found), REMEDY)

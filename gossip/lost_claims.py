@@ -38,7 +38,7 @@ from gossip.state import slots_of
 ALL_SLOTS = SlotSet.all()
 
 
-class OwnWord:
+class LostClaims:
     """`stranded` holds slots that others claimed from us while we had keys that they may lack."""
 
     def __init__(

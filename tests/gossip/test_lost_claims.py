@@ -23,7 +23,7 @@ def take_over(cluster: InstantCluster, replica: Resident, old: Resident) -> None
 
 def test_who_was_elected_is_told_so(cluster: InstantCluster) -> None:
     """By its file it is still the replica of the one that is its replica by now, and nobody would serve. It
-    is told before anybody has answered it, so its data are not replaced before.
+    is notified before anybody has answered it, so its data are not replaced before.
     """
     a, b, _, of_a, *_ = cluster.cluster(3, 1)
     mine, before = a.me.slots, conf_of(of_a)
@@ -37,8 +37,8 @@ def test_who_was_elected_is_told_so(cluster: InstantCluster) -> None:
     cluster.until(lambda: again.core.ok, 20_000)
     assert a.me.primary is a.sees(again)
     assert b.sees(again).slots == mine
-    [told, *_] = [batch for batch in b.batches if any(is_about(effect, again) for effect in batch)]
-    sent = [effect.message for effect in told if isinstance(effect, Send)]
+    [first_batch, *_] = [batch for batch in b.batches if any(is_about(effect, again) for effect in batch)]
+    sent = [effect.message for effect in first_batch if isinstance(effect, Send)]
     assert [type(message) for message in sent[:2]] == [Update, Ping]
 
 

@@ -34,7 +34,7 @@ from ctl.execute.slots.slot_move import (
     Mover,
     Route,
     agreed,
-    auth_words,
+    auth_args,
     groups,
     of_database,
     route_between,
@@ -51,7 +51,7 @@ KEYS_AT_ONCE = 500
 ADD_AT_ONCE = 1000
 
 
-Place = tuple[int, bytes]
+DbKey = tuple[int, bytes]
 """A database number and a key."""
 
 
@@ -92,7 +92,7 @@ class Mender:
     async def bump(self, step: Bump) -> None:
         snapshot = await self._site.look()
         node = self._answering(snapshot, step.node)
-        self._site.guard()
+        self._site.check_lock()
         await self._call(node.view.address, "CLUSTER", "BUMPEPOCH")
         owners = dict.fromkeys(node.view.myself.slots, step.node)
         await agreed(self._fleet, addresses(snapshot), owners, self._site.say)
@@ -101,7 +101,7 @@ class Mender:
         """Introduces the two nodes, and returns once the node has a link to the other."""
         snapshot = await self._site.look()
         node, other = self._answering(snapshot, step.node), self._answering(snapshot, step.other)
-        self._site.guard()
+        self._site.check_lock()
         await self._call(node.view.address, *meet_command(other.view))
 
         def unmet(seen: ClusterSnapshot) -> str | None:
@@ -146,7 +146,7 @@ class Mender:
         route = route_between(snapshot, source.node_id, target.node_id)
         await require_databases(self._fleet, route.source, route.target)
         mover = Mover(
-            self._fleet, primary_addresses(snapshot), self._site.credentials, guard=self._site.guard
+            self._fleet, primary_addresses(snapshot), self._site.credentials, check_lock=self._site.check_lock
         )
         waiting = SlotSet()
         for group in groups(slots):
@@ -171,7 +171,7 @@ class Mender:
         known = SlotSet()
         for owned in owner.view.owners().values():
             known |= owned
-        self._site.guard()
+        self._site.check_lock()
         free = list(slots - known)
         for start in range(0, len(free), ADD_AT_ONCE):
             await self._call(address, "CLUSTER", "ADDSLOTS", *free[start : start + ADD_AT_ONCE])
@@ -204,7 +204,7 @@ class Mender:
                 await self._setslot(address, slot, "STABLE")
         return waiting
 
-    async def _reconcile(self, route: Route, slot: int, keep: Keep) -> list[Place]:
+    async def _reconcile(self, route: Route, slot: int, keep: Keep) -> list[DbKey]:
         """Reduces each key of `slot` that is on both sides to one copy; returns the undecided keys."""
         ours = await self._keys(route.source, slot)
         both = sorted(ours & await self._keys(route.target, slot)) if ours else []
@@ -214,7 +214,7 @@ class Mender:
                 case "source":
                     await self._migrate(route, db, [key], "REPLACE")
                 case "target":
-                    self._site.guard()
+                    self._site.check_lock()
                     [reply] = await asking(self._fleet, route.source, [("DEL", key)], db=db)
                     if isinstance(reply, ReplyError):
                         raise refused(route.source, "DEL", reply)
@@ -235,8 +235,8 @@ class Mender:
             return ""
         return "source" if here.idle_s < there.idle_s else "target"
 
-    async def _keys(self, address: Address, slot: int) -> set[Place]:
-        found: set[Place] = set()
+    async def _keys(self, address: Address, slot: int) -> set[DbKey]:
+        found: set[DbKey] = set()
         for db in await filled_databases(self._fleet, address):
             counted = await self._fleet.call(address, "CLUSTER", "COUNTKEYSINSLOT", slot, db=db)
             assert isinstance(counted, int), counted
@@ -244,7 +244,7 @@ class Mender:
                 found |= {(db, key) for key in await keys_of(self._fleet, address, slot, counted, db=db)}
         return found
 
-    async def _send_all(self, route: Route, slot: int, but: set[Place]) -> None:
+    async def _send_all(self, route: Route, slot: int, but: set[DbKey]) -> None:
         """Migrates all keys of `slot` except those in `but`."""
         for db in await filled_databases(self._fleet, route.source):
             while True:
@@ -255,11 +255,11 @@ class Mender:
                 await self._migrate(route, db, keys)
 
     async def _migrate(self, route: Route, db: int, keys: Sequence[bytes], *options: str) -> None:
-        self._site.guard()
+        self._site.check_lock()
         where = (route.reach.host, route.reach.port, "", db, MIGRATE_TIMEOUT_MS)
-        words: Command = ("MIGRATE", *where, *options, *auth_words(self._site.credentials), "KEYS", *keys)
+        args: Command = ("MIGRATE", *where, *options, *auth_args(self._site.credentials), "KEYS", *keys)
         try:
-            await self._fleet.call(route.source, *words, timeout_s=CALL_TIMEOUT_S, db=db)
+            await self._fleet.call(route.source, *args, timeout_s=CALL_TIMEOUT_S, db=db)
         except ReplyError as error:
             raise refused(route.source, f"to migrate to {route.reach}", error) from error
 
@@ -269,12 +269,12 @@ class Mender:
                 for slot in SlotSet([*view.myself.migrating, *view.myself.importing]) & slots:
                     await self._setslot(view.address, slot, "STABLE")
 
-    async def _setslot(self, address: Address, slot: int, *words: str) -> None:
-        self._site.guard()
-        await self._call(address, "CLUSTER", "SETSLOT", slot, *words)
+    async def _setslot(self, address: Address, slot: int, *args: str) -> None:
+        self._site.check_lock()
+        await self._call(address, "CLUSTER", "SETSLOT", slot, *args)
 
-    async def _call(self, address: Address, *words: str | int) -> None:
+    async def _call(self, address: Address, *args: str | int) -> None:
         try:
-            await self._fleet.call(address, *words)
+            await self._fleet.call(address, *args)
         except ReplyError as error:
-            raise refused(address, " ".join(map(str, words[:4])), error) from error
+            raise refused(address, " ".join(map(str, args[:4])), error) from error

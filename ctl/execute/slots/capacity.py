@@ -1,4 +1,4 @@
-"""Asks nodes whether they have room: before the steps of a change, and while keys are loaded."""
+"""Asks nodes whether they have capacity: before the steps of a change, and while keys are loaded."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.slots.estimate import costs_of
 from ctl.execute.slots.slot_move import Command
 from ctl.execute.steps import view_of
+from ctl.plan.capacity import REMEDY, Capacity, limited_nodes, shortages
 from ctl.plan.change import Attach, Move, Step
-from ctl.plan.room import REMEDY, Room, limited_nodes, shortages
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_info
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
@@ -22,8 +22,8 @@ GROWTH = 2
 
 
 async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[str]:
-    """A sentence for each node that lacks room for what `steps` give it. Moves without a size are measured
-    if their target has a limit. Raises CtlError.
+    """A sentence for each node that lacks capacity for what `steps` give it. Moves without a size are
+    measured if their target has a limit. Raises CtlError.
     """
     moves = [step for step in steps if isinstance(step, Move)]
     unmeasured = [move for move in moves if move.size_bytes is None and limited_nodes(snapshot, move.target)]
@@ -55,7 +55,7 @@ class EvictionWatch:
         self._never_evict: set[Address] = set()
 
     async def check(self, node: Address, commands: Sequence[Command]) -> None:
-        """Raises CtlError if `node` has no room for `commands`, or has evicted keys since the first check."""
+        """Raises CtlError if `commands` do not fit on `node`, or it evicted keys since the first check."""
         if node in self._never_evict:
             return
         try:
@@ -64,16 +64,16 @@ class EvictionWatch:
             return  # sending the commands reports this, or finds the node's successor
         assert isinstance(reply, bytes), reply
         info = parse_info(reply.decode(errors="replace"))
-        room, total = Room.of(node, info), int(info.get("evicted_keys", 0))
-        if not room.evicts:
+        capacity, total = Capacity.of(node, info), int(info.get("evicted_keys", 0))
+        if not capacity.evicts:
             self._never_evict.add(node)
             return
         if (evicted := total - self._evicted.setdefault(node, total)) > 0:
             raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
-        if not commands and room.used_bytes > room.limit_bytes:
+        if not commands and capacity.used_bytes > capacity.limit_bytes:
             raise CtlError(f"{node} is above its maxmemory and is about to evict keys", REMEDY)
-        sent_bytes = sum(len(word) for words in commands for word in words if isinstance(word, bytes))
-        if shortage := room.shortage(GROWTH * sent_bytes + KEY_BYTES * len(commands)):
+        sent_bytes = sum(len(arg) for args in commands for arg in args if isinstance(arg, bytes))
+        if shortage := capacity.shortage(GROWTH * sent_bytes + KEY_BYTES * len(commands)):
             raise CtlError(shortage, REMEDY)
 
     async def check_last(self) -> None:

@@ -6,14 +6,14 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.sentinel.gather import Party
-from ctl.plan.sentinel.settle import unsettled
+from ctl.plan.sentinel.convergence import unmet_condition
 from ctl.plan.steps import OnEvent, Waiting
 from ctl.sentinels import SentinelSnapshot
 
 LOOK_EVERY_S = 0.1
 
 
-async def until_settled(
+async def wait_for_convergence(
     party: Party, on_event: OnEvent, *, servers: int, sentinels: int, timeout_s: float
 ) -> SentinelSnapshot:
     """Waits until `servers` servers replicate, and `sentinels` sentinels know each other, the servers and
@@ -26,7 +26,7 @@ async def until_settled(
         while True:
             try:
                 snapshot = await party.look()
-                missing = unsettled(snapshot, servers, sentinels)
+                missing = unmet_condition(snapshot, servers, sentinels)
             except UnreachableError as error:
                 missing = error.text
             if missing is None:

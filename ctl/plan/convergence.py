@@ -13,20 +13,20 @@ from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
 
 
-def plan_settle(addresses: Sequence[Address]) -> Plan:
+def plan_convergence(addresses: Sequence[Address]) -> Plan:
     """Waits for a healthy cluster of exactly these nodes."""
-    wait = Await("the existing cluster is healthy", tuple(addresses), unsettled)
+    wait = Await("the existing cluster is healthy", tuple(addresses), unmet_condition)
     return Plan(f"find a cluster of {count(len(addresses), 'node')}", (Stage("find the cluster", (wait,)),))
 
 
-def unsettled(snapshot: ClusterSnapshot) -> str | None:
+def unmet_condition(snapshot: ClusterSnapshot) -> str | None:
     """What keeps these nodes from being one cluster that serves all slots; None when nothing does.
 
     Raises PlanError when they are in a cluster with others.
     """
     if snapshot.unreachable:
         return first_unmet([f"{where} does not answer: {why}" for where, why in snapshot.unreachable.items()])
-    _refuse_others(snapshot)
+    _reject_unnamed_nodes(snapshot)
     ids = {view.myself.node_id for view in snapshot.views}
     return first_unmet(
         [_unmet_of(view, ids) for view in snapshot.views]
@@ -40,7 +40,7 @@ def unsettled(snapshot: ClusterSnapshot) -> str | None:
     )
 
 
-def _refuse_others(snapshot: ClusterSnapshot) -> None:
+def _reject_unnamed_nodes(snapshot: ClusterSnapshot) -> None:
     named = {view.myself.node_id for view in snapshot.views}
     others = {
         line.node_id: str(line.address or line.node_id)

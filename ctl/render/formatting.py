@@ -21,13 +21,13 @@ def health(member: Member) -> str:
 
 def state_of(member: Member) -> str:
     """Health, and for a replica the link to its primary: one cell of a table."""
-    word = health(member)
-    if word in ("failed", "unreachable") and member.reason:
-        return f"{word}: {member.reason}"
-    if word == "fail":
+    label = health(member)
+    if label in ("failed", "unreachable") and member.reason:
+        return f"{label}: {member.reason}"
+    if label == "fail":
         copy_of = member.view.copy_of if member.view else ""
         return f"copy of {copy_of}" if copy_of else "cluster_state:fail"
-    return f"link {member.link_state}" if word == "ok" and member.link_state else word
+    return f"link {member.link_state}" if label == "ok" and member.link_state else label
 
 
 def primary_of(snapshot: ClusterSnapshot, member: Member) -> str:

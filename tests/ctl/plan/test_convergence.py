@@ -1,4 +1,4 @@
-"""ctl.plan.settle: when a cluster that was there already is well."""
+"""ctl.plan.convergence: when an existing cluster is healthy."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.settle import unsettled
+from ctl.plan.convergence import unmet_condition
 from ctl.plan.steps import PlanError
 
 
 def test_a_cluster_of_exactly_these_nodes_that_is_well(clusters: Any) -> None:
-    assert unsettled(clusters.build(*clusters.three_shards())) is None
+    assert unmet_condition(clusters.build(*clusters.three_shards())) is None
 
 
 @pytest.mark.parametrize(
@@ -24,7 +24,7 @@ def test_a_cluster_of_exactly_these_nodes_that_is_well(clusters: Any) -> None:
     ],
 )
 def test_every_view_counts(clusters: Any, edit: Any, said: str) -> None:
-    assert unsettled(clusters.build(*clusters.three_shards(), edit=edit)) == said
+    assert unmet_condition(clusters.build(*clusters.three_shards(), edit=edit)) == said
 
 
 @pytest.mark.parametrize(
@@ -40,12 +40,12 @@ def test_every_node_counts(clusters: Any, number: int, changes: Any, said: str) 
     specs = clusters.three_shards()
     for name, value in changes.items():
         setattr(specs[number], name, value)
-    assert unsettled(clusters.build(*specs)) == said
+    assert unmet_condition(clusters.build(*specs)) == said
 
 
 def test_nodes_that_were_not_named_end_the_wait(clusters: Any) -> None:
     """They would not go away by waiting."""
-    whole = clusters.build(*clusters.three_shards())
-    part = type(whole)(whole.views[:4])
+    healthy = clusters.build(*clusters.three_shards())
+    part = type(healthy)(healthy.views[:4])
     with pytest.raises(PlanError, match=r"with others: 10\.0\.0\.5:7004, 10\.0\.0\.6:7005"):
-        unsettled(part)
+        unmet_condition(part)

@@ -9,7 +9,7 @@ from ctl.sentinels import SentinelSnapshot, SentinelView, address_of, flags_of
 from ctl.text import count
 
 
-def unsettled(snapshot: SentinelSnapshot, servers: int, sentinels: int) -> str | None:
+def unmet_condition(snapshot: SentinelSnapshot, servers: int, sentinels: int) -> str | None:
     """The first unmet condition: `servers` servers replicate, and `sentinels` know them and each other.
 
     Additional servers or sentinels may be known and down; they are ignored.
