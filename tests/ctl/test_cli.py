@@ -94,7 +94,7 @@ def test_a_bad_address_is_a_usage_error(address: str) -> None:
         (["cluster", "check", "--fail-on", "x"], "--fail-on: 'x' is not one of 'warning', 'error'"),
     ],
 )
-def test_mistyped_arguments_are_told_in_one_line_with_a_hint(args: list[str], said: str) -> None:
+def test_mistyped_arguments_are_reported_in_one_line_with_a_hint(args: list[str], said: str) -> None:
     result = ctl(*args)
     assert (result.exit_code, result.stdout) == (2, "")
     line, hint = result.stderr.splitlines()
@@ -135,7 +135,7 @@ def test_a_server_that_does_not_exist(tmp_path: Path) -> None:
     assert not (tmp_path / "c").exists()
 
 
-def test_a_wildcard_is_no_address_to_tell_others() -> None:
+def test_a_wildcard_address_cannot_be_announced() -> None:
     result = ctl("cluster", "create", "--host", "0.0.0.0")
     assert result.exit_code == 2
     assert "is not an address that others can use" in result.stderr
@@ -185,7 +185,7 @@ def test_what_a_mistyped_option_may_have_meant(args: list[str], hint: str) -> No
     assert hint_line.strip().startswith(hint)
 
 
-def test_every_other_name_means_a_verb() -> None:
+def test_every_alias_maps_to_a_verb() -> None:
     assert set(OTHER_NAMES.values()) <= set(CLUSTER_VERBS)
     assert not set(OTHER_NAMES) & set(CLUSTER_VERBS)
 

@@ -60,7 +60,7 @@ def _moved(change: Change) -> int:
     return sum(len(slots) for step in change.steps if (slots := getattr(step, "slots", None)) is not None)
 
 
-def test_a_backup_is_whole(folder: Path) -> None:
+def test_a_backup_is_intact(folder: Path) -> None:
     manifest = read_manifest(folder / "backup")
     verify(folder / "backup", manifest)
     items: list[Item] = []

@@ -13,14 +13,14 @@ from ctl.inspection import (
 from node.resp.client import ReplyError
 
 
-def test_what_a_node_does_not_know_is_none_and_not_empty() -> None:
+def test_unsupported_queries_yield_none_not_empty() -> None:
     error = ReplyError("ERR unknown command 'function'")
     for parse in (parse_config, parse_functions, parse_users, parse_migrations, parse_links, parse_time_ms):
         assert parse(error) is None
     assert parse_functions([]) == {}
 
 
-def test_libraries_are_told_apart_by_their_code() -> None:
+def test_libraries_are_distinguished_by_their_code() -> None:
     def library(code: bytes) -> list[object]:
         return [b"library_name", b"lib", b"engine", b"LUA", b"functions", [], b"library_code", code]
 
@@ -30,7 +30,7 @@ def test_libraries_are_told_apart_by_their_code() -> None:
     assert one == parse_functions([library(b"return 1")])
 
 
-def test_users_are_the_same_whatever_the_order_of_what_has_none() -> None:
+def test_users_compare_equal_regardless_of_irrelevant_order() -> None:
     one = parse_users([b"user bob on sanitize-payload #aa #bb ~x* ~y* &* -@all +get"])
     assert one == parse_users([b"user bob on ~y* ~x* #bb #aa &* -@all +get"])
     assert one != parse_users([b"user bob on ~y* ~x* #bb #aa &* +get -@all"])

@@ -59,7 +59,7 @@ def test_addresses(text: str, host: str, port: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "7000", ":7000", "host:", "host:x", "host:0", "host:65536"])
-def test_what_is_no_address(text: str) -> None:
+def test_invalid_addresses_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not an address"):
         Address.parse(text)
 
@@ -70,7 +70,7 @@ def test_members_come_in_slot_order_with_replicas_below(clusters: Any) -> None:
     assert [member.host[-1] for member in snapshot.members] == ["1", "4", "2", "5", "3", "6"]
 
 
-def test_a_nodes_word_about_itself_counts_first(clusters: Any) -> None:
+def test_a_nodes_own_view_of_itself_takes_precedence(clusters: Any) -> None:
     specs = clusters.three_shards()
     edit = {("b", "a"): {"slots": clusters.slots("0-1"), "config_epoch": 99}}
     snapshot = clusters.build(*specs, edit=edit)
@@ -86,7 +86,7 @@ def test_of_a_silent_node_the_newest_epoch_counts(clusters: Any) -> None:
     assert (member.reachable, member.reason) == (False, "connection refused")
 
 
-def test_find_by_address_port_id_and_its_beginning(clusters: Any) -> None:
+def test_find_by_address_port_id_and_id_prefix(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     wanted = snapshot.member(clusters.node_id("b"))
     for text in ("10.0.0.2:7001", "7001", wanted.node_id, wanted.node_id[:4]):

@@ -27,7 +27,7 @@ def obeyed() -> list[str]:
     ]
 
 
-def test_nothing_that_a_terminal_obeys_is_left(obeyed: list[str]) -> None:
+def test_terminal_control_sequences_are_escaped(obeyed: list[str]) -> None:
     for char in obeyed:
         assert char in "\n\t" or char not in shown(f"a{char}b"), ascii(char)
         assert char not in one_line(f"a{char}b"), ascii(char)
@@ -47,7 +47,7 @@ def test_names() -> None:
 @pytest.mark.parametrize(
     "word", ["bob", "two words", "$(id)", "it's", "a;b", "-n", "\x1b[2J", "a\nb'c\\d", "\u202ex", "\x9bK"]
 )
-def test_a_quoted_word_is_that_word_for_a_shell(word: str) -> None:
+def test_a_quoted_argument_survives_the_shell(word: str) -> None:
     assert one_line(quoted(word)) == quoted(word)
     given = subprocess.run(
         [program("bash"), "-c", f"printf %s {quoted(word)}"],
@@ -58,14 +58,14 @@ def test_a_quoted_word_is_that_word_for_a_shell(word: str) -> None:
     assert given.stdout.decode() == word
 
 
-def test_a_verb_goes_with_one_name_or_with_many() -> None:
+def test_verbs_agree_with_the_number_of_names() -> None:
     assert listed(["a"], "has") == "a has"
     assert listed(["a", "b"], "does") == "a, b do"
     assert listed("abcdefgh", "lacks", limit=3) == "a, b, c and 5 more lack"
     assert listed("ab") == "a, b"
 
 
-def test_json_means_the_same(obeyed: list[str]) -> None:
+def test_json_escaping_preserves_the_value(obeyed: list[str]) -> None:
     document = {"key": "".join(obeyed[:200]), "🚀": ["\u202e", "\U000e0041"]}
     written = json_text(document, indent=2)
     assert json.loads(written) == document

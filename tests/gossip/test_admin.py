@@ -25,7 +25,7 @@ def test_slots_are_added_once(cluster: InstantCluster) -> None:
     assert Persist(fsync=False) in [effect for batch in a.batches for effect in batch]
 
 
-def test_slots_of_anybody_are_deleted_here(cluster: InstantCluster) -> None:
+def test_delslots_accepts_slots_of_any_owner(cluster: InstantCluster) -> None:
     """DELSLOTS makes this node forget who owns a slot; the others keep their view."""
     a, b = cluster.cluster(2)
     cluster.cut((a, b))
@@ -150,14 +150,14 @@ def test_what_is_published_reaches_every_node(cluster: InstantCluster) -> None:
     assert a.core.received[MessageType.PUBLISHSHARD] == 1
 
 
-def test_a_strangers_message_is_not_delivered(cluster: InstantCluster) -> None:
+def test_a_message_from_an_unknown_node_is_not_delivered(cluster: InstantCluster) -> None:
     a, _b = cluster.cluster(2)
     link = a.core.accepted("10.0.0.9", "10.0.0.1", cluster.now_ms)
     a.core.receive(link, Publish(None, b"news", b"hello"), cluster.now_ms)
     assert not [effect for effect in a.core.drain() if isinstance(effect, Deliver)]
 
 
-def test_a_light_message_is_its_links(cluster: InstantCluster) -> None:
+def test_a_light_message_is_attributed_to_the_peer_of_its_link(cluster: InstantCluster) -> None:
     """Valkey's light PUBLISH names no sender: it is whoever the link belongs to."""
     a, b = cluster.cluster(2)
     cluster.say(b, a, Publish(None, b"news", b"hello"))
@@ -176,7 +176,7 @@ def _take(cluster: InstantCluster, taker: Resident, giver: Resident, slot: int) 
         cluster.order(taker, taker.core.set_slot, slot, action, other.id, synced=False)
 
 
-def test_an_order_in_a_hurry_is_written_and_synced_later(cluster: InstantCluster) -> None:
+def test_a_deferred_setslot_is_written_and_synced_later(cluster: InstantCluster) -> None:
     """As Redis does it, for those who move slot by slot."""
     a, b = cluster.cluster(2)
     _take(cluster, b, a, 0)
@@ -190,7 +190,7 @@ def test_an_order_in_a_hurry_is_written_and_synced_later(cluster: InstantCluster
     assert 1 not in a.me.slots
 
 
-def test_what_follows_is_done_for_many_slots_at_a_time(cluster: InstantCluster) -> None:
+def test_setslot_side_effects_are_batched(cluster: InstantCluster) -> None:
     """So a slot costs each peer less than a message, and the disk less than a version of the file."""
     a, b, c = cluster.cluster(3)
     slots = list(a.me.slots)[:100]
@@ -211,7 +211,7 @@ def test_what_follows_is_done_for_many_slots_at_a_time(cluster: InstantCluster) 
     assert {*slots} <= {*c.sees(b).slots}
 
 
-def test_peers_hear_before_somebody_compares(cluster: InstantCluster) -> None:
+def test_peers_are_notified_before_views_are_compared(cluster: InstantCluster) -> None:
     a, b = cluster.cluster(2)
     _take(cluster, b, a, 0)
     _take(cluster, b, a, 1)
@@ -220,7 +220,7 @@ def test_peers_hear_before_somebody_compares(cluster: InstantCluster) -> None:
     assert 1 not in a.me.slots
 
 
-def test_a_slot_that_makes_the_cluster_whole_is_served_at_once(cluster: InstantCluster) -> None:
+def test_a_slot_that_completes_coverage_is_served_at_once(cluster: InstantCluster) -> None:
     a, _ = cluster.cluster(2)
     cluster.order(a, a.core.del_slots, [0])
     assert not a.core.ok
@@ -228,7 +228,7 @@ def test_a_slot_that_makes_the_cluster_whole_is_served_at_once(cluster: InstantC
     assert a.core.ok
 
 
-def test_who_has_heard_of_an_owner_has_nothing_to_do(cluster: InstantCluster) -> None:
+def test_setslot_for_an_already_known_owner_is_only_propagated(cluster: InstantCluster) -> None:
     a, b = cluster.cluster(2)
     cluster.order(b, b.core.set_slot, 0, SlotAction.IMPORTING, a.id)
     cluster.order(b, b.core.set_slot, 0, SlotAction.NODE, b.id)
@@ -239,7 +239,7 @@ def test_who_has_heard_of_an_owner_has_nothing_to_do(cluster: InstantCluster) ->
     assert not a.core.set_slot(9_000, SlotAction.NODE, b.id, cluster.now_ms, synced=False)
 
 
-def test_a_move_between_others_is_their_replicas_business(cluster: InstantCluster) -> None:
+def test_a_move_between_other_shards_is_not_propagated_to_our_replicas(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3)
     slot = next(iter(a.me.slots))
     cluster.cut((b, c))

@@ -36,12 +36,12 @@ def test_what_is_covered(other: Position, covered: bool) -> None:
 @pytest.mark.parametrize(
     ("replicas", "wanted", "asked"), [(1, 1, 0), (2, 2, 0), (2, 1, 1), (3, 1, 2), (3, 2, 1), (5, 3, 2)]
 )
-def test_how_many_must_have_no_more(replicas: int, wanted: int, asked: int) -> None:
+def test_how_many_replicas_must_not_be_ahead(replicas: int, wanted: int, asked: int) -> None:
     assert is_complete(MINE, [MINE] * asked, replicas, wanted)
     assert not asked or not is_complete(MINE, [MINE] * (asked - 1) + [Position(6, 8, 1)], replicas, wanted)
 
 
-def test_a_history_belongs_to_the_reign_in_which_it_was_received() -> None:
+def test_a_history_belongs_to_the_primary_term_in_which_it_was_received() -> None:
     old, new = Member("a" * 40, config_epoch=3), Member("b" * 40, config_epoch=8)
     me, host, own = Member("c" * 40, is_replica=True, primary=old), FakeHost(history_name=1), OwnPosition()
     host.link = StreamState.AWAITED
@@ -64,7 +64,7 @@ def test_random_faults_lose_no_confirmed_write(node_count: int, replicas: int, s
     play(seed, node_count, replicas, chaos_ms=20_000, confirmed_by=1)
 
 
-def test_without_the_rule_they_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_the_completeness_rule_confirmed_writes_are_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(election, "is_complete", lambda *_: True)
     with pytest.raises(InvariantError, match="was confirmed"):
         play(0, 9, 2, chaos_ms=20_000, confirmed_by=1)

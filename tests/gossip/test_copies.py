@@ -58,7 +58,7 @@ def test_copies_change_nothing_for_the_originals(
     assert all(each.core.copies.is_copy for each in copies)
 
 
-def test_both_sides_tell_of_a_copy(cluster: InstantCluster) -> None:
+def test_both_sides_report_a_copy(cluster: InstantCluster) -> None:
     original, other, *_ = cluster.cluster(3, 1)
     twin = copy(cluster, original)
     cluster.run(2 * TIMEOUT_MS)
@@ -73,7 +73,7 @@ def test_both_sides_tell_of_a_copy(cluster: InstantCluster) -> None:
     )
 
 
-def test_a_copy_falls_silent_and_never_takes_the_place_of_its_original(cluster: InstantCluster) -> None:
+def test_a_copy_falls_silent_and_never_replaces_its_original(cluster: InstantCluster) -> None:
     original, other, _, replica, *_ = cluster.cluster(3, 1)
     twin = copy(cluster, original)
     cluster.run(2 * TIMEOUT_MS)
@@ -101,7 +101,7 @@ def test_an_original_that_dies_soon_is_replaced_by_its_replica_not_its_copy(clus
     assert not any(node.sees(original).slots for node in cluster.residents[1:6])
 
 
-def test_a_copy_gets_no_place_because_the_replica_is_suspected(cluster: InstantCluster) -> None:
+def test_a_copy_is_not_accepted_because_the_replica_is_suspected(cluster: InstantCluster) -> None:
     """By one node, and not by the majority: the replica takes over as soon as it is heard again."""
     original, other, _, replica, *_ = cluster.cluster(3, 1)
     cluster.cut((other, replica))
@@ -153,7 +153,7 @@ def test_copies_may_run_before_the_originals_start(cluster: InstantCluster) -> N
     assert not any(each.core.ok for each in copies)
 
 
-def test_an_original_that_starts_late_gets_its_place_back(cluster: InstantCluster) -> None:
+def test_an_original_that_starts_late_is_accepted_again(cluster: InstantCluster) -> None:
     stopped = cluster.cluster(3, 1)
     for node in stopped:
         cluster.kill(node)
@@ -167,7 +167,7 @@ def test_an_original_that_starts_late_gets_its_place_back(cluster: InstantCluste
     assert twin.core.copies.is_copy
 
 
-def test_an_original_that_died_and_comes_back_gets_its_place_back(cluster: InstantCluster) -> None:
+def test_an_original_that_restarts_is_accepted_again(cluster: InstantCluster) -> None:
     """Its copy had not given up yet when it died."""
     original, *others = cluster.cluster(3, 1)
     twin = copy(cluster, original)
@@ -180,7 +180,7 @@ def test_an_original_that_died_and_comes_back_gets_its_place_back(cluster: Insta
     assert twin.core.copies.is_copy
 
 
-def test_a_place_is_not_kept_for_ever(cluster: InstantCluster) -> None:
+def test_an_old_address_is_not_reserved_forever(cluster: InstantCluster) -> None:
     """What comes back long after the node has moved are its old files."""
     stopped = cluster.cluster(3, 1)
     for node in stopped:
@@ -215,7 +215,7 @@ def test_a_node_may_live_at_both_addresses_for_a_moment(cluster: InstantCluster)
     run_undisturbed(cluster, [*others, moved], 5 * TIMEOUT_MS)
 
 
-def test_who_was_refused_and_then_cut_off_is_no_copy_for_that(cluster: InstantCluster) -> None:
+def test_a_node_refused_and_then_partitioned_is_not_taken_for_a_copy(cluster: InstantCluster) -> None:
     """A machine that lost its power is back before anybody has noticed, and then its network fails."""
     *others, original = cluster.cluster(3, 1)
     back = copy(cluster, original)
@@ -259,7 +259,7 @@ def test_a_copy_that_announces_the_same_address_is_refused_too(cluster: InstantC
 
 
 @pytest.mark.parametrize("port", [7001, 7099])
-def test_without_a_run_another_port_is_another_process(cluster: InstantCluster, port: int) -> None:
+def test_without_a_run_id_another_port_means_another_process(cluster: InstantCluster, port: int) -> None:
     """redis-server and Valkey report no run id."""
     original, other, *_ = cluster.cluster(3, 1)
     link = other.core.accepted("10.0.0.9", "127.0.0.1", cluster.now_ms)

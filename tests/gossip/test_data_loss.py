@@ -21,7 +21,7 @@ def until_it_waits(cluster: InstantCluster, node: Resident) -> None:
     assert node.logged("This master was restarted without its data")
 
 
-def test_it_does_not_serve_before_its_replica_has_spoken(cluster: InstantCluster) -> None:
+def test_an_emptied_primary_does_not_serve_before_its_replica_answers(cluster: InstantCluster) -> None:
     a, *_ = cluster.cluster(3, replicas=1)
     again = come_back_empty(cluster, a)
     until_it_waits(cluster, again)
@@ -32,7 +32,7 @@ def test_it_does_not_serve_before_its_replica_has_spoken(cluster: InstantCluster
     assert again.logged("No replica has more data than this master")
 
 
-def test_every_replica_has_to_speak(cluster: InstantCluster) -> None:
+def test_every_replica_has_to_answer(cluster: InstantCluster) -> None:
     """One may have had nothing, and the other all."""
     a, *_ = cluster.cluster(3, replicas=2)
     again = come_back_empty(cluster, a)
@@ -82,7 +82,7 @@ def test_without_replicas_there_is_nobody_to_ask(cluster: InstantCluster) -> Non
     assert 1_990 <= cluster.until(lambda: again.core.ok, 6_000) <= 2_010
 
 
-def test_who_comes_back_with_its_data_does_not_ask(cluster: InstantCluster) -> None:
+def test_a_primary_restarted_with_its_data_does_not_wait(cluster: InstantCluster) -> None:
     a, *_ = cluster.cluster(3, replicas=1)
     again = cluster.restart(a)
     assert 1_990 <= cluster.until(lambda: again.core.ok, 6_000) <= 2_010

@@ -27,7 +27,7 @@ def test_every_member_is_pinged_within_half_the_node_timeout(cluster: InstantClu
                 assert silence_ms <= SETTINGS.node_timeout_ms // 2 + 1, (node.id, member)
 
 
-def test_one_heartbeat_serves_all_whose_turn_comes_soon(cluster: InstantCluster) -> None:
+def test_one_heartbeat_round_covers_all_members_due_soon(cluster: InstantCluster) -> None:
     nodes = cluster.cluster(9, settings=SETTINGS.replace(node_timeout_ms=3_000))
     a = nodes[0]
     cluster.run(5_000)
@@ -154,7 +154,7 @@ def test_a_fail_message_is_believed(cluster: InstantCluster) -> None:
     assert a.logged(f"FAIL message received from {b.id} () about {c.id} ()")
 
 
-def test_a_fail_message_from_a_stranger_or_about_us_is_not(cluster: InstantCluster) -> None:
+def test_a_fail_message_from_an_unknown_node_or_about_us_is_ignored(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3)
     cluster.say(b, a, Fail(b.header(), a.id))
     link = a.core.accepted("10.0.0.9", "10.0.0.1", cluster.now_ms)
@@ -217,7 +217,7 @@ def test_a_link_that_went_dead_is_opened_again(cluster: InstantCluster) -> None:
     assert not a.sees(b).unreachable
 
 
-def test_a_heartbeat_tells_of_a_tenth_of_the_members_but_at_least_three(cluster: InstantCluster) -> None:
+def test_a_heartbeat_gossips_about_a_tenth_of_the_members_but_at_least_three(cluster: InstantCluster) -> None:
     """Gossip sections: a tenth of the nodes, at least three, as far as there are that many."""
     small = cluster.cluster(3)
     assert max(len(ping.gossip) for ping in small[0].sent(Ping)) == 1
@@ -236,7 +236,7 @@ def test_all_suspects_are_in_every_heartbeat(cluster: InstantCluster) -> None:
         assert suspects == {e.id, f.id}
 
 
-def test_a_pong_told_by_others_saves_a_ping(cluster: InstantCluster) -> None:
+def test_a_pong_reported_by_others_saves_a_ping(cluster: InstantCluster) -> None:
     """A fresher PONG time in gossip about a member that is well counts as ours."""
     a, b, c = cluster.cluster(3)
     cluster.run(1_000)
@@ -309,7 +309,7 @@ def test_refused_handshakes_are_tried_until_their_time_is_over(cluster: InstantC
     assert not member.unreachable
 
 
-def test_suspicion_of_a_primary_is_told_to_its_replicas_at_once(cluster: InstantCluster) -> None:
+def test_suspicion_of_a_primary_is_sent_to_its_replicas_at_once(cluster: InstantCluster) -> None:
     """They have to learn of the majority before anybody else."""
     settings = SETTINGS.replace(node_timeout_ms=15_000)
     a, _b, c, *_, replica_of_c = cluster.cluster(3, 1, settings=settings)

@@ -177,7 +177,7 @@ def test_primaries_and_replicas_of_nobody_get_no_vote(cluster: InstantCluster, q
     assert b.logged("I don't know its master")
 
 
-def test_who_serves_no_slots_has_no_vote(cluster: InstantCluster, quiet: list[Resident]) -> None:
+def test_a_node_without_slots_has_no_vote(cluster: InstantCluster, quiet: list[Resident]) -> None:
     _a, b, _, replica_of_a, replica_of_b, _ = quiet
     assert not ask(cluster, replica_of_a, replica_of_b, 10, force=True)
     cluster.order(b, b.core.flush_slots)
@@ -202,7 +202,7 @@ def test_an_only_replica_asks_at_once_and_is_elected(cluster: InstantCluster) ->
 
 
 @pytest.mark.parametrize("link", [StreamState.UP, StreamState.LOST])
-def test_nobody_stands_while_its_primary_is_there(cluster: InstantCluster, link: StreamState) -> None:
+def test_no_election_starts_while_the_primary_is_up(cluster: InstantCluster, link: StreamState) -> None:
     """It hears of a FAIL that is old: the primary answers, on the bus or by its stream."""
     a, b, _c, replica = cluster.cluster(3, 1)[:4]
     replica.host.link = link
@@ -224,7 +224,7 @@ def test_a_primary_that_only_its_replica_reaches_is_replaced(cluster: InstantClu
     assert took_ms >= SETTINGS.node_timeout_ms
 
 
-def test_the_epoch_of_an_election_is_new_and_on_disk_before_it_is_told(cluster: InstantCluster) -> None:
+def test_an_election_epoch_is_new_and_persisted_before_it_is_sent(cluster: InstantCluster) -> None:
     """To be elected a replica increments its current epoch and asks for votes in it."""
     a, _b, _c, replica = cluster.cluster(3, 1)[:4]
     epoch = replica.core.state.current_epoch
@@ -300,7 +300,7 @@ def test_a_sibling_that_does_not_answer_is_not_waited_for_long(cluster: InstantC
     assert cluster.until(lambda: first.me.is_primary, 3_000) <= 200 + RANK_DELAY_MS + 10
 
 
-def test_a_replica_that_never_had_the_data_does_not_stand(cluster: InstantCluster) -> None:
+def test_a_replica_that_never_synced_is_not_a_candidate(cluster: InstantCluster) -> None:
     a, _, _, replica = cluster.cluster(3, 1)[:4]
     replica.host.age_ms = None
     cluster.kill(a)
@@ -313,7 +313,7 @@ def test_a_replica_that_never_had_the_data_does_not_stand(cluster: InstantCluste
 @pytest.mark.parametrize(
     ("age_ms", "factor", "stands"), [(21_000, 10, True), (21_001, 10, False), (10**9, 0, True)]
 )
-def test_old_data_is_not_put_up_for_election(
+def test_a_replica_with_stale_data_is_not_a_candidate(
     cluster: InstantCluster, age_ms: int, factor: int, stands: bool
 ) -> None:
     """Validity: cut off for at most node time-out * factor + the ping period (+ the time-out to notice)."""
@@ -336,7 +336,7 @@ def test_no_failover_means_no_candidate(cluster: InstantCluster) -> None:
 
 @pytest.mark.parametrize("wanted", [0, 1], ids=["ordinary", "durable"])
 @pytest.mark.parametrize("mode", [FailoverMode.FORCE, FailoverMode.TAKEOVER])
-def test_who_knows_that_writes_are_missing_does_not_stand(
+def test_a_replica_that_knows_it_lacks_writes_is_not_a_candidate(
     cluster: InstantCluster, wanted: int, mode: FailoverMode
 ) -> None:
     """Nor as an only replica, which otherwise has all that was confirmed; an operator may order it."""
@@ -351,7 +351,7 @@ def test_who_knows_that_writes_are_missing_does_not_stand(
     cluster.until(lambda: replica.me.is_primary, 3_000)
 
 
-def test_a_sibling_that_has_all_takes_over_in_its_place(cluster: InstantCluster) -> None:
+def test_a_sibling_with_all_writes_takes_over_instead(cluster: InstantCluster) -> None:
     """Where writes are confirmed too: what it says of itself still holds, and lets the other stand."""
     settings = SETTINGS.replace(allow_replica_migration=False, must_acknowledge=1)
     a, _, _, stuck, complete = cluster.cluster(3, 2, settings)[:5]

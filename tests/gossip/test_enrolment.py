@@ -34,7 +34,9 @@ def test_a_replica_confirms_at_once_when_a_majority_can_be_reached(
     assert not last.core.may_confirm
 
 
-def test_who_does_not_know_a_sibling_is_not_elected(cluster: InstantCluster, nodes: list[Resident]) -> None:
+def test_a_replica_unaware_of_a_sibling_is_not_elected(
+    cluster: InstantCluster, nodes: list[Resident]
+) -> None:
     """It was cut off when the other came to the shard, and might lack what that one has confirmed."""
     first, second, third, mine, _, newcomer = nodes
     for other in (first, newcomer):

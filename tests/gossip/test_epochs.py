@@ -74,7 +74,7 @@ def test_bump_takes_a_new_epoch_unless_ours_is_the_greatest(cluster: InstantClus
     assert b.core.bump_epoch(cluster.now_ms) == (False, 2)
 
 
-def test_an_own_epoch_is_on_disk_before_it_is_told(cluster: InstantCluster) -> None:
+def test_our_epoch_is_persisted_before_it_is_announced(cluster: InstantCluster) -> None:
     a, _ = cluster.cluster(2)
     a.core.bump_epoch(cluster.now_ms)
     assert Persist(fsync=True) in a.core.drain()

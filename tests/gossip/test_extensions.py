@@ -32,14 +32,14 @@ def old_pong(cluster: InstantCluster, sender: Resident, receiver: Resident, exte
     receiver.core.drain()
 
 
-def test_names_and_shards_are_told(cluster: InstantCluster) -> None:
+def test_names_and_shards_are_announced(cluster: InstantCluster) -> None:
     a, b = pair(cluster)
     assert (b.sees(a).hostname, b.sees(a).human_nodename) == ("one.example.com", "Uno")
     assert b.sees(a).shard_id == a.me.shard_id
     assert a.sees(b).hostname == ""
 
 
-def test_addresses_for_clients_are_told_and_remembered(cluster: InstantCluster) -> None:
+def test_client_addresses_are_announced_and_persisted(cluster: InstantCluster) -> None:
     a, b = cluster.add(SETTINGS.replace(announce_client_ipv4="203.0.113.5")), cluster.add()
     cluster.join(a, b)
     cluster.until(lambda: b.sees(a).client_ipv4 == "203.0.113.5", 2_000)
@@ -57,7 +57,7 @@ FOR_CLIENTS = SETTINGS.replace(
 )
 
 
-def test_ports_for_clients_and_the_zone_are_told_and_remembered(cluster: InstantCluster) -> None:
+def test_client_ports_and_the_zone_are_announced_and_persisted(cluster: InstantCluster) -> None:
     a, b = cluster.add(FOR_CLIENTS), cluster.add()
     cluster.join(a, b)
     cluster.until(lambda: b.sees(a).client_port == 7001, 2_000)
@@ -79,7 +79,7 @@ OF_VALKEY_9 = OF_VALKEY_8 | {"client_port", "client_tls_port", "availability_zon
         pytest.param(ROLE | 1024 | 2048 | 4096, OF_VALKEY_9, id="valkey 9"),
     ],
 )
-def test_each_is_sent_only_what_it_understands(
+def test_each_peer_is_sent_only_extensions_that_it_supports(
     cluster: InstantCluster, flags: int, expected: set[str]
 ) -> None:
     """Redis 8 would take an address for clients for its secret, and log in at others with it."""
@@ -92,7 +92,7 @@ def test_each_is_sent_only_what_it_understands(
     assert {name for name, value in answer.extensions._asdict().items() if value} == expected
 
 
-def test_who_answers_at_an_old_address_may_be_another_program(cluster: InstantCluster) -> None:
+def test_the_peer_at_an_old_address_may_be_another_server(cluster: InstantCluster) -> None:
     """So the first heartbeat on a link has nothing that Redis and Valkey read differently. All else follows
     at once, as Valkey takes what is not said for withdrawn.
     """
@@ -115,7 +115,7 @@ def test_every_header_says_that_extensions_are_understood(cluster: InstantCluste
     assert all(ping.header.message_flags & MessageFlag.EXT_DATA for ping in a.sent(Ping))
 
 
-def test_who_does_not_know_extensions_gets_none(cluster: InstantCluster) -> None:
+def test_a_peer_without_extension_support_gets_none(cluster: InstantCluster) -> None:
     a, b = pair(cluster)
     cluster.freeze(b)
     a.sees(b).extensions = False
@@ -123,7 +123,7 @@ def test_who_does_not_know_extensions_gets_none(cluster: InstantCluster) -> None
     assert last_ping(a).extensions == Extensions()
 
 
-def test_who_is_silent_about_its_shard_gets_the_host_name_only(cluster: InstantCluster) -> None:
+def test_a_peer_that_sends_no_shard_id_gets_only_the_host_name(cluster: InstantCluster) -> None:
     """Redis 7.0 would warn in its log of every other extension."""
     a, b = pair(cluster)
     assert a.sees(b).dialect == Dialect.VALKEY_9
@@ -136,7 +136,7 @@ def test_who_is_silent_about_its_shard_gets_the_host_name_only(cluster: InstantC
     assert last_ping(a).extensions == Extensions(hostname="one.example.com")
 
 
-def test_one_word_of_its_shard_and_it_gets_all_again(cluster: InstantCluster) -> None:
+def test_a_peer_that_sends_a_shard_id_gets_all_extensions_again(cluster: InstantCluster) -> None:
     a, b = pair(cluster)
     for _ in range(3):
         old_pong(cluster, b, a, Extensions(hostname="old.example.com"))
@@ -144,7 +144,7 @@ def test_one_word_of_its_shard_and_it_gets_all_again(cluster: InstantCluster) ->
     assert a.sees(b).dialect == Dialect.VALKEY_9
 
 
-def test_no_extension_at_all_takes_no_name_away(cluster: InstantCluster) -> None:
+def test_a_message_without_extensions_keeps_known_names(cluster: InstantCluster) -> None:
     """Its sender does not know yet that we understand them."""
     a, b = pair(cluster)
     cluster.say(a, b, Ping(a.header(), MessageType.PING))
@@ -158,7 +158,7 @@ def test_the_shard_of_a_primary_is_that_of_its_replicas(cluster: InstantCluster)
     assert b.sees(replica).shard_id == b.sees(a).shard_id == a.me.shard_id == replica.me.shard_id
 
 
-def test_we_do_not_forget_ourselves_or_our_primary_by_hearsay(cluster: InstantCluster) -> None:
+def test_gossip_cannot_make_us_forget_ourselves_or_our_primary(cluster: InstantCluster) -> None:
     a, b, replica, _ = cluster.cluster(2, 1)
     forgotten = tuple(ForgottenNode(node.id, 60) for node in (a, replica))
     ping = Ping(b.header(), MessageType.PING, extensions=Extensions(shard_id="0" * 40, forgotten=forgotten))

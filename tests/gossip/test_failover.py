@@ -32,7 +32,7 @@ def test_the_winner_takes_all_slots_under_the_epoch_of_its_election(cluster: Ins
     assert all(node.core.ok for node in (b, c, replica))
 
 
-def test_the_promotion_is_on_disk_before_it_is_told(cluster: InstantCluster) -> None:
+def test_the_promotion_is_persisted_before_it_is_announced(cluster: InstantCluster) -> None:
     """BecomePrimary and routing first, then the disk, then a PONG to everybody."""
     a, _, _, replica = cluster.cluster(3, 1)[:4]
     cluster.kill(a)
@@ -89,7 +89,7 @@ def start_failover(
     cluster.order(replica, replica.core.failover, mode)
 
 
-def test_the_primary_holds_its_writes_and_tells_where_it_stands(cluster: InstantCluster) -> None:
+def test_the_primary_pauses_writes_and_reports_its_offset(cluster: InstantCluster) -> None:
     a, _, _, replica = cluster.cluster(3, 1)[:4]
     replica.host.processed = 90
     start_failover(cluster, replica)
@@ -129,7 +129,7 @@ def test_without_a_match_both_give_up_after_five_seconds(cluster: InstantCluster
     assert replica.me.is_replica
 
 
-def test_when_they_give_up_can_be_set(cluster: InstantCluster) -> None:
+def test_the_manual_failover_timeout_is_configurable(cluster: InstantCluster) -> None:
     a, _, _, replica = cluster.cluster(3, 1)[:4]
     for node in (a, replica):
         node.core.settings = node.core.settings.replace(manual_failover_timeout_ms=500)
@@ -151,7 +151,7 @@ def test_the_primary_repeats_its_offset(cluster: InstantCluster) -> None:
     assert len(a.sent(Ping)) - count >= 10
 
 
-def test_only_a_replica_may_stop_its_primary(cluster: InstantCluster) -> None:
+def test_only_a_replica_may_pause_its_primary(cluster: InstantCluster) -> None:
     a, _b, _, _, replica_of_b, _ = cluster.cluster(3, 1)
     cluster.say(replica_of_b, a, ManualFailoverStart(replica_of_b.header()))
     assert a.effects(PauseWrites) == []
@@ -167,7 +167,7 @@ def test_force_does_not_ask_the_primary(cluster: InstantCluster) -> None:
     assert replica.logged("Forced failover user request accepted.")
 
 
-def test_force_ignores_the_age_of_the_data_but_not_that_there_is_none(cluster: InstantCluster) -> None:
+def test_force_accepts_stale_data_but_not_missing_data(cluster: InstantCluster) -> None:
     _, _, _, replica = cluster.cluster(3, 1)[:4]
     replica.host.age_ms = None
     replica.host.processed, processed = 0, replica.host.processed
@@ -231,7 +231,7 @@ def test_a_request_the_primary_ignored_is_repeated(cluster: InstantCluster) -> N
     assert len(replica.sent(ManualFailoverStart)) >= 2
 
 
-def test_who_follows_tells_everybody_at_once(cluster: InstantCluster) -> None:
+def test_a_node_that_changes_its_primary_broadcasts_at_once(cluster: InstantCluster) -> None:
     """The new primary knows of its replica at once, and heeds its MFSTART."""
     a, b, _c, replica = cluster.cluster(3, 1)[:4]
     start_failover(cluster, replica)

@@ -21,7 +21,7 @@ def confirmed(cluster: InstantCluster, node: Resident) -> list[bool]:
     return answers
 
 
-def test_the_claim_is_on_disk_before_anybody_is_told(cluster: InstantCluster) -> None:
+def test_the_claim_is_persisted_before_it_is_announced(cluster: InstantCluster) -> None:
     _, b, _ = cluster.cluster(3)
     take(cluster, b)
     batch = next(batch for batch in reversed(b.batches) if any(isinstance(each, Persist) for each in batch))
@@ -30,7 +30,7 @@ def test_the_claim_is_on_disk_before_anybody_is_told(cluster: InstantCluster) ->
     assert kinds.index(Persist) < kinds.index(Send)
 
 
-def test_everybody_believes_the_new_owner_and_the_old_one_lets_go(cluster: InstantCluster) -> None:
+def test_all_nodes_accept_the_new_owner_and_the_old_one_releases_the_slots(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3)
     before = a.me.slots
     take(cluster, b)
@@ -57,7 +57,7 @@ def test_the_claim_is_greater_than_the_grant_says(cluster: InstantCluster) -> No
     assert b.me.config_epoch == b.core.state.current_epoch == 78
 
 
-def test_a_source_keeps_its_stamp_until_it_knows_what_became_of_a_grant(cluster: InstantCluster) -> None:
+def test_a_source_keeps_its_config_epoch_until_a_grant_is_resolved(cluster: InstantCluster) -> None:
     """A stamp is for all slots of a node: a new one would claim back those it has granted."""
     a, b, c = cluster.cluster(3)
     a.core.hold_epoch(SLOTS)

@@ -50,7 +50,7 @@ def test_meeting_twice_makes_one_handshake(cluster: InstantCluster) -> None:
 @pytest.mark.parametrize(
     "address", [("nowhere", 1, 2), ("127.0.0.1", 0, 2), ("::1", 1, 65_536), ("1.2.3", 7000, 17_000)]
 )
-def test_meeting_what_is_no_address_is_refused(
+def test_meeting_an_invalid_address_is_refused(
     cluster: InstantCluster, address: tuple[str, int, int]
 ) -> None:
     a = cluster.add()
@@ -97,7 +97,7 @@ def stranger_ping(a: Resident) -> Ping:
     return Ping(header, MessageType.PING, (entry,))
 
 
-def test_a_stranger_is_answered_but_not_believed(cluster: InstantCluster) -> None:
+def test_an_unknown_node_is_answered_but_not_trusted(cluster: InstantCluster) -> None:
     """Nodes accept pings from unknown nodes and reply, but take in nothing of what they say."""
     a, b = cluster.add(), cluster.add()
     cluster.join(a, b)
@@ -107,7 +107,7 @@ def test_a_stranger_is_answered_but_not_believed(cluster: InstantCluster) -> Non
     assert a.core.state.current_epoch < 99
 
 
-def test_what_a_stranger_tells_with_its_meet_waits_until_it_is_known(cluster: InstantCluster) -> None:
+def test_gossip_in_a_meet_is_deferred_until_the_sender_is_known(cluster: InstantCluster) -> None:
     a, b = cluster.add(), cluster.add()
     cluster.join(a, b)
     stranger_says(cluster, a, stranger_ping(a)._replace(type=MessageType.MEET))
@@ -161,7 +161,7 @@ def test_a_node_without_address_is_found_again_by_its_own_ping(cluster: InstantC
     assert member.ip == "127.0.0.1"
 
 
-def test_a_node_learns_its_address_from_who_meets_it(cluster: InstantCluster) -> None:
+def test_a_node_learns_its_address_from_an_incoming_meet(cluster: InstantCluster) -> None:
     """The address a MEET reached us at is our address."""
     a, b = cluster.add(), cluster.add()
     assert b.me.ip == ""
@@ -190,7 +190,7 @@ def test_a_node_with_our_own_name_is_not_believed(cluster: InstantCluster) -> No
     assert a.core.copies.seen(cluster.now_ms)
 
 
-def test_what_is_no_frame_closes_the_link(cluster: InstantCluster) -> None:
+def test_an_invalid_frame_closes_the_link(cluster: InstantCluster) -> None:
     a = cluster.add()
     link = a.core.accepted("10.0.0.9", "10.0.0.1", cluster.now_ms)
     a.core.bad_frame(link, "bad signature", cluster.now_ms)

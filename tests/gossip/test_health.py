@@ -22,7 +22,7 @@ def test_a_new_cluster_is_up_as_soon_as_all_slots_are_served(cluster: InstantClu
     assert a.logged("Cluster state changed: ok")
 
 
-def test_without_full_coverage_what_is_there_is_served(cluster: InstantCluster) -> None:
+def test_without_full_coverage_assigned_slots_are_served(cluster: InstantCluster) -> None:
     """cluster-require-full-coverage no."""
     a = cluster.add(SETTINGS.replace(require_full_coverage=False))
     assert not a.core.ok
@@ -57,7 +57,7 @@ def test_silence_of_the_majority_is_enough(cluster: InstantCluster) -> None:
     assert not (a.sees(b).pfail and a.sees(c).pfail)
 
 
-def test_one_that_is_heard_makes_a_majority_of_three(cluster: InstantCluster) -> None:
+def test_one_reachable_peer_makes_a_majority_of_three(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3, settings=SETTINGS.replace(require_full_coverage=False))
     cluster.cut((a, b), (b, c))
     cluster.run(5 * SETTINGS.node_timeout_ms)
@@ -74,7 +74,7 @@ def test_long_intervals_between_pings_are_no_silence(cluster: InstantCluster) ->
         assert c.core.ok
 
 
-def test_who_was_held_up_reads_first_what_came_meanwhile(cluster: InstantCluster) -> None:
+def test_a_stalled_node_reads_pending_messages_first(cluster: InstantCluster) -> None:
     """A timer that is late says that we were late with everything, with listening too."""
     a, b, c = cluster.cluster(3)
     cluster.until(
@@ -92,7 +92,7 @@ def test_who_was_held_up_reads_first_what_came_meanwhile(cluster: InstantCluster
         assert a.core.ok
 
 
-def test_a_primary_cut_off_has_stopped_before_its_heir_serves() -> None:
+def test_a_partitioned_primary_stops_before_its_successor_serves() -> None:
     """Whenever the cut comes, and whatever the nodes had heard of each other by then."""
     timeout_ms = 2_000
     for seed in range(20):

@@ -21,7 +21,7 @@ def take_over(cluster: InstantCluster, replica: Resident, old: Resident) -> None
     cluster.until(lambda: old.me.primary is old.sees(replica), 5_000)
 
 
-def test_who_was_elected_is_told_so(cluster: InstantCluster) -> None:
+def test_an_elected_node_is_reminded_of_its_lost_claim(cluster: InstantCluster) -> None:
     """By its file it is still the replica of the one that is its replica by now, and nobody would serve. It
     is notified before anybody has answered it, so its data are not replaced before.
     """
@@ -46,7 +46,7 @@ def is_about(effect: Effect, node: Resident) -> bool:
     return isinstance(effect, Send) and isinstance(effect.message, Update) and effect.message.node == node.id
 
 
-def test_nobody_is_told_what_is_outdated(cluster: InstantCluster) -> None:
+def test_outdated_claims_are_not_sent_back(cluster: InstantCluster) -> None:
     """It was elected and replaced since: it is a replica, as its file says."""
     a, _, _, of_a, *_ = cluster.cluster(3, 1)
     before = conf_of(of_a)
@@ -58,7 +58,7 @@ def test_nobody_is_told_what_is_outdated(cluster: InstantCluster) -> None:
     assert not again.effects(BecomePrimary)
 
 
-def test_two_that_follow_each_other_find_out_who_leads(cluster: InstantCluster) -> None:
+def test_two_nodes_that_replicate_each_other_resolve_the_primary(cluster: InstantCluster) -> None:
     """All have lost power, and no primary remembers: a replica repeats what its primary has claimed."""
     nodes = cluster.cluster(3, 1)
     a, of_a = nodes[0], nodes[3]
@@ -86,7 +86,7 @@ def test_a_slot_that_was_taken_over_is_known_to_others(cluster: InstantCluster) 
     assert again.core.knows_owners(SlotSet([SLOT, 16_383]))
 
 
-def test_a_slot_that_nobody_claims_goes_to_who_has_its_keys(cluster: InstantCluster) -> None:
+def test_an_unclaimed_slot_goes_to_the_node_with_its_keys(cluster: InstantCluster) -> None:
     """A third node has given it to one that had it once, and does not want it."""
     a, b, _ = cluster.cluster(3)
     a.host.keys = {SLOT: 5}

@@ -47,7 +47,7 @@ def conf(*lines: str) -> bytes:
 # --- files of real servers ---------------------------------------------------------------------------------
 
 
-def test_files_of_redis_are_here() -> None:
+def test_redis_fixture_files_exist() -> None:
     assert len(REDIS_70) == 4
 
 
@@ -122,7 +122,7 @@ def test_what_nodes_of_valkey_91_announce() -> None:
         assert member.availability_zone == "zone-a"
 
 
-def test_a_secret_in_the_place_of_an_address_is_passed_over() -> None:
+def test_a_secret_in_the_address_field_is_ignored() -> None:
     """Valkey writes so of each Redis 8 node, and what stood behind the secret in its memory."""
     aux = b",,client-ipv4=56705ccf31a10c0d54b1cb9784a3666da6a41931y\xe0\x04\x01,tls-port=0"
     state = load(conf(MYSELF, PRIMARY, VARS).replace(b"@17001", b"@17001" + aux), NOW_MS, Random(1))
@@ -137,7 +137,7 @@ def test_what_is_written_holds_no_field_that_redis_does_not_know() -> None:
     assert fields == {"tls-port", "nodename", "shard-id"}
 
 
-def test_aux_fields_of_valkey_load_and_those_not_kept_are_passed_over() -> None:
+def test_valkey_aux_fields_load_and_unsupported_ones_are_ignored() -> None:
     state = load((FILES / "valkey-8.conf").read_bytes(), NOW_MS, Random(1))
     assert (state.me.availability_zone, state.me.human_nodename) == ("eu-1a", "first")
     other = state.members["67ed2db8d677e59ec4a4cefb06858cf2a1a89fa1"]
@@ -177,7 +177,7 @@ PEERS = st.sampled_from([B, C])
         max_size=30,
     )
 )
-def test_added_lines_say_what_a_new_file_would(
+def test_appended_lines_are_equivalent_to_a_rewritten_file(
     changes: list[tuple[int, str | None, str | None, bool]],
 ) -> None:
     third = f"{C} 127.0.0.1:7002@17002 master - 0 0 3 connected"
@@ -208,7 +208,7 @@ def test_added_lines_say_what_a_new_file_would(
         assert dump(again) == dump(state)
 
 
-def test_what_a_replica_says_of_its_files_holds_for_its_shard() -> None:
+def test_a_replicas_completeness_marker_applies_to_its_shard() -> None:
     me, vars_ = (
         f"{A} 127.0.0.1:7000@17000 myself,slave {B} 0 0 1 connected",
         "vars currentEpoch 3 lastVoteEpoch 0",
@@ -374,7 +374,7 @@ def test_a_bad_file_is_refused_with_line_and_problem(data: bytes, line: int, pro
 
 
 @pytest.mark.parametrize(("owner", "problem"), [(B, "unknown node"), (C, "is a replica")])
-def test_a_change_that_cannot_have_been_is_refused(owner: str, problem: str) -> None:
+def test_an_impossible_change_is_rejected(owner: str, problem: str) -> None:
     with pytest.raises(NodesConfError, match=problem):
         load(conf(MYSELF, REPLICA, VARS, f"vars shoal-slot 5:{owner}::"), NOW_MS, Random(1))
 
@@ -389,7 +389,7 @@ def test_a_file_cut_anywhere_is_refused(path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", sorted(FILES.glob("*.conf")), ids=lambda path: path.stem)
-def test_a_file_without_its_last_line_break_is_whole(path: Path) -> None:
+def test_a_file_without_its_last_line_break_is_complete(path: Path) -> None:
     data = path.read_bytes()
     intact, read = parse(data), parse(data.rstrip(b"\n"))
     assert read.records == intact.records
@@ -448,7 +448,7 @@ def test_which_port_is_first_is_kept(tls_first: bool) -> None:
     assert (loaded.me.port, loaded.me.plain_port) == (7000, 7001)
 
 
-def test_members_ports_change_places_with_the_directive() -> None:
+def test_member_ports_are_swapped_with_the_directive() -> None:
     """A file was written without tls-cluster, and the node starts with it; and back."""
     state = ClusterState.fresh(Random(1))
     both, one = Member(B, "127.0.0.1", 7002, 17002, 7003), Member(C, "127.0.0.1", 7004, 17004)

@@ -43,7 +43,7 @@ def propagate(cluster: InstantCluster, replica: Resident, action: SlotAction, no
     cluster.carry_out(replica)
 
 
-def test_a_replica_is_told_by_its_primary_alone(cluster: InstantCluster) -> None:
+def test_a_replica_accepts_setslot_only_from_its_primary(cluster: InstantCluster) -> None:
     a, b, of_a, of_b = cluster.cluster(2, 1)
     with pytest.raises(ClusterError, match="Please use SETSLOT only with masters"):
         of_a.core.set_slot(SLOT, SlotAction.MIGRATING, b.id, cluster.now_ms)
@@ -55,7 +55,7 @@ def test_a_replica_is_told_by_its_primary_alone(cluster: InstantCluster) -> None
     assert not of_a.core.state.migrating
 
 
-def test_a_replica_that_is_told_who_owns_a_slot_tells_nobody(cluster: InstantCluster) -> None:
+def test_a_replica_does_not_announce_a_propagated_slot_owner(cluster: InstantCluster) -> None:
     """The new epoch, and the news, are its primary's business, which comes next."""
     a, b, _of_a, of_b = cluster.cluster(2, 1)
     open_slot(cluster, a, b, of_b)
@@ -67,7 +67,7 @@ def test_a_replica_that_is_told_who_owns_a_slot_tells_nobody(cluster: InstantClu
     assert len(of_b.sent(Ping)) == sent
 
 
-def test_an_heir_goes_on_with_what_is_open(cluster: InstantCluster) -> None:
+def test_a_successor_continues_open_migrations(cluster: InstantCluster) -> None:
     a, b, of_a, of_b = cluster.cluster(2, 1)
     open_slot(cluster, a, b, of_a, of_b)
     cluster.order(of_a, of_a.core.failover, FailoverMode.FORCE)
@@ -76,7 +76,7 @@ def test_an_heir_goes_on_with_what_is_open(cluster: InstantCluster) -> None:
     assert not a.core.state.migrating
 
 
-def test_the_target_believes_the_heir_of_the_source(cluster: InstantCluster) -> None:
+def test_the_target_accepts_the_successor_of_the_source(cluster: InstantCluster) -> None:
     """Else it would take the dead node for the slot's owner, and the slot for one that is not served."""
     a, b, of_a, _ = cluster.cluster(2, 1)
     open_slot(cluster, a, b)
@@ -87,14 +87,14 @@ def test_the_target_believes_the_heir_of_the_source(cluster: InstantCluster) -> 
     assert Persist(fsync=True) in b.batches[-1]
 
 
-def test_the_source_sends_clients_to_the_heir_of_the_target(cluster: InstantCluster) -> None:
+def test_the_source_redirects_to_the_successor_of_the_target(cluster: InstantCluster) -> None:
     a, b, _, of_b = cluster.cluster(2, 1)
     open_slot(cluster, a, b)
     claim(cluster, of_b, a, b.me.slots, 9)
     assert a.core.state.migrating == {SLOT: a.sees(of_b)}
 
 
-def test_a_stranger_has_no_business_with_an_open_slot(cluster: InstantCluster) -> None:
+def test_an_unrelated_node_does_not_affect_an_open_slot(cluster: InstantCluster) -> None:
     """An operator moves it: only the shard of the other side may say something of it."""
     a, b, c = cluster.cluster(3)
     open_slot(cluster, a, b)
@@ -115,7 +115,7 @@ def test_a_replica_that_missed_the_end_of_a_move_hears_of_it(cluster: InstantClu
         assert not replica.core.state.importing
 
 
-def test_a_sibling_keeps_what_it_was_told(cluster: InstantCluster) -> None:
+def test_a_sibling_keeps_propagated_slot_state(cluster: InstantCluster) -> None:
     """A replica of its shard's successor knows what is open, too, and could take over in turn."""
     a, b, *replicas = cluster.cluster(2, 2)
     first, second = (each for each in replicas if each.me.primary is each.sees(a))
@@ -125,7 +125,7 @@ def test_a_sibling_keeps_what_it_was_told(cluster: InstantCluster) -> None:
     assert second.core.state.migrating == {SLOT: second.sees(b)}
 
 
-def test_who_comes_back_follows_its_shards_heir_not_who_took_a_slot_last(cluster: InstantCluster) -> None:
+def test_a_returning_node_follows_its_successor_not_the_last_slot_taker(cluster: InstantCluster) -> None:
     """While a was away its replica took over, and then a slot was moved to b."""
     a, b, of_a, _ = cluster.cluster(2, 1)
     mine = a.me.slots
@@ -147,7 +147,7 @@ def take_slot(cluster: InstantCluster, a: Resident, b: Resident) -> None:
     cluster.heal()
 
 
-def test_a_slot_just_taken_is_kept_from_an_owner_with_an_epoch_unheard_of(cluster: InstantCluster) -> None:
+def test_a_new_slot_is_defended_against_an_owner_with_an_unknown_epoch(cluster: InstantCluster) -> None:
     """Its keys are here. The old owner died before it was notified, and comes back with its old claim."""
     a, b, c = cluster.cluster(3)
     cluster.isolate(a)
@@ -162,7 +162,7 @@ def test_a_slot_just_taken_is_kept_from_an_owner_with_an_epoch_unheard_of(cluste
     assert all(SLOT in node.sees(b).slots for node in (a, b, c))
 
 
-def test_a_slot_just_taken_is_kept_from_the_heir_of_its_old_owner(cluster: InstantCluster) -> None:
+def test_a_new_slot_is_defended_against_the_old_owners_successor(cluster: InstantCluster) -> None:
     a, b, of_a, _ = cluster.cluster(2, 1)
     claimed = a.me.slots
     take_slot(cluster, a, b)
@@ -171,7 +171,7 @@ def test_a_slot_just_taken_is_kept_from_the_heir_of_its_old_owner(cluster: Insta
     assert b.me.config_epoch == 10
 
 
-def test_who_has_let_go_of_a_slot_may_have_it_back(cluster: InstantCluster) -> None:
+def test_a_node_that_released_a_slot_may_regain_it(cluster: InstantCluster) -> None:
     a, b, _ = cluster.cluster(3)
     claimed = a.me.slots
     take_slot(cluster, a, b)
@@ -182,7 +182,7 @@ def test_who_has_let_go_of_a_slot_may_have_it_back(cluster: InstantCluster) -> N
     assert SLOT not in b.me.slots
 
 
-def test_a_slot_that_is_on_its_way_back_is_not_kept(cluster: InstantCluster) -> None:
+def test_a_slot_migrating_back_is_not_defended(cluster: InstantCluster) -> None:
     a, b, _ = cluster.cluster(3)
     claimed = a.me.slots
     take_slot(cluster, a, b)
@@ -191,7 +191,7 @@ def test_a_slot_that_is_on_its_way_back_is_not_kept(cluster: InstantCluster) -> 
     assert SLOT not in b.me.slots
 
 
-def test_a_slot_that_was_granted_is_not_kept(cluster: InstantCluster) -> None:
+def test_a_granted_slot_is_not_defended(cluster: InstantCluster) -> None:
     """By an atomic migration back, before the old owner was heard without it."""
     a, b, _ = cluster.cluster(3)
     slots = SlotSet([SLOT])
@@ -211,7 +211,7 @@ def test_a_replica_that_takes_over_gets_what_was_once_moved_from_it(cluster: Ins
     assert not b.me.slots
 
 
-def test_who_was_cut_off_does_not_insist_on_a_slot(cluster: InstantCluster) -> None:
+def test_a_partitioned_node_does_not_defend_a_slot(cluster: InstantCluster) -> None:
     """It may have been replaced, and an epoch of its own would take all its slots from its successor."""
     a, b, _ = cluster.cluster(3)
     claimed = a.me.slots
@@ -269,7 +269,7 @@ def test_a_slot_without_keys_is_not_worth_a_dispute(cluster: InstantCluster) -> 
     cluster.until(lambda: SLOT in b.me.slots, 5_000)
 
 
-def test_who_was_cut_off_has_the_slot_back_when_it_was_not_replaced(cluster: InstantCluster) -> None:
+def test_a_partitioned_node_regains_the_slot_unless_it_was_replaced(cluster: InstantCluster) -> None:
     a, b, _ = cluster.cluster(3)
     claimed = a.me.slots
     take_slot(cluster, a, b)
@@ -281,7 +281,7 @@ def test_who_was_cut_off_has_the_slot_back_when_it_was_not_replaced(cluster: Ins
     assert not b.effects(SlotsLost)
 
 
-def test_the_heir_of_who_took_a_slot_insists_on_it(cluster: InstantCluster) -> None:
+def test_the_successor_of_a_slots_taker_defends_it(cluster: InstantCluster) -> None:
     """The new owner dies before its old one is heard, which comes back with a greater claim."""
     a, b, c, _, of_b, _ = cluster.cluster(3, 1)
     open_slot(cluster, a, b, of_b)
@@ -298,7 +298,7 @@ def test_the_heir_of_who_took_a_slot_insists_on_it(cluster: InstantCluster) -> N
     assert SLOT in c.sees(of_b).slots
 
 
-def test_a_replica_forgets_what_its_primary_has_let_go_of(cluster: InstantCluster) -> None:
+def test_a_replica_forgets_slots_that_its_primary_released(cluster: InstantCluster) -> None:
     """It may have been away when the slot went back."""
     a, b, _, of_b = cluster.cluster(2, 1)
     open_slot(cluster, a, b, of_b)
@@ -337,7 +337,7 @@ def test_keys_half_moved_are_not_deleted(cluster: InstantCluster) -> None:
     assert not a.effects(SlotsLost)
 
 
-def test_who_has_such_keys_follows_no_other_shard(cluster: InstantCluster) -> None:
+def test_a_node_with_half_moved_keys_follows_no_other_shard(cluster: InstantCluster) -> None:
     """Its primary's data would replace them."""
     a, b, _, of_a, *_ = cluster.cluster(3, 1)
     a.host.keys = of_a.host.keys = {7: 1}
@@ -360,7 +360,7 @@ def test_a_replica_follows_when_its_primary_does(cluster: InstantCluster) -> Non
     assert of_a.me.primary is of_a.sees(b)
 
 
-def test_an_heir_of_the_shard_is_followed_whatever_is_here(cluster: InstantCluster) -> None:
+def test_the_shards_successor_is_followed_regardless_of_local_keys(cluster: InstantCluster) -> None:
     """Nothing is deleted before: the successor's stream may go on where ours ended."""
     a, _, _, of_a, *_ = cluster.cluster(3, 1)
     a.host.keys = {0: 1, 7: 1}
@@ -371,7 +371,7 @@ def test_an_heir_of_the_shard_is_followed_whatever_is_here(cluster: InstantClust
     assert not any(lost.slots & SlotSet([0, 7]) for lost in a.effects(SlotsLost))
 
 
-def test_who_gets_the_keys_may_have_the_slots(cluster: InstantCluster) -> None:
+def test_the_node_receiving_the_keys_may_claim_the_slots(cluster: InstantCluster) -> None:
     """An atomic migration claims nothing before it has all keys. But after a restart nodes.conf may be an old
     one, and the slots may have come back since: the keys are compared.
     """
@@ -390,7 +390,7 @@ def test_who_gets_the_keys_may_have_the_slots(cluster: InstantCluster) -> None:
     assert not a.core.state.leaving
 
 
-def test_who_has_got_the_keys_from_us_may_have_the_slots(cluster: InstantCluster) -> None:
+def test_the_node_that_received_our_keys_may_claim_the_slots(cluster: InstantCluster) -> None:
     a, b, _ = cluster.cluster(3)
     a.host.keys = {0: 5, 7: 1}
     cluster.order(a, a.core.slots_begin_to_leave, SlotSet([0]), b.id)
@@ -419,7 +419,7 @@ def given(node: Resident) -> SlotSet:
     return node.core.state.given
 
 
-def test_what_was_given_away_is_remembered_until_it_comes_back(cluster: InstantCluster) -> None:
+def test_given_slots_are_remembered_until_they_return(cluster: InstantCluster) -> None:
     a, b = cluster.cluster(2)
     claim(cluster, b, a, b.me.slots | SlotSet([0, 1, 2]), 9)
     assert given(a) == SlotSet([0, 1, 2])

@@ -27,7 +27,7 @@ def test_a_stopped_primary_refuses_at_once_when_it_runs_again(cluster: InstantCl
     assert RoutesChanged() in a.batches[-1]
 
 
-def test_a_gap_of_the_node_timeout_is_none(cluster: InstantCluster) -> None:
+def test_a_gap_of_exactly_the_node_timeout_is_not_a_pause(cluster: InstantCluster) -> None:
     a, *_ = cluster.cluster(3)
     a.core.tick(cluster.now_ms)
     cluster.freeze(a)
@@ -94,7 +94,7 @@ def test_answers_from_before_the_pause_do_not_count(cluster: InstantCluster) -> 
 
 
 @pytest.mark.parametrize("flag", [NodeFlag.PFAIL, NodeFlag.FAIL])
-def test_who_calls_us_failing_does_not_confirm_us(cluster: InstantCluster, flag: int) -> None:
+def test_a_peer_that_reports_us_failing_does_not_confirm_us(cluster: InstantCluster, flag: int) -> None:
     a, b, _ = cluster.cluster(3)
     cluster.freeze(a)
     cluster.run(SETTINGS.node_timeout_ms + 10)
@@ -166,7 +166,7 @@ def test_an_only_primary_has_nobody_to_ask(cluster: InstantCluster) -> None:
     assert a.core.down is not Down.PAUSED
 
 
-def test_a_failed_receiver_is_told_so(cluster: InstantCluster) -> None:
+def test_a_failed_receiver_is_notified_of_its_failure(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3)
     cluster.say(b, a, Fail(b.header(), c.id))
     count = len(a.sent(Ping))

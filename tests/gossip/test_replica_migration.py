@@ -32,7 +32,7 @@ def test_the_spare_replica_with_the_smallest_id_goes_to_the_orphan(cluster: Inst
     assert other.me.primary is other.sees(rich)
 
 
-def test_the_barrier_keeps_replicas_at_home(cluster: InstantCluster) -> None:
+def test_the_migration_barrier_keeps_replicas_with_their_primary(cluster: InstantCluster) -> None:
     """cluster-migration-barrier: how many working replicas must stay."""
     _, replicas, rich = orphaned(cluster, migration_barrier=2)
     cluster.run(10_000)

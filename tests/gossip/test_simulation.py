@@ -166,7 +166,7 @@ def without_fsync(save: Callable[..., None]) -> Callable[..., None]:
     return save_without_fsync
 
 
-def test_a_failure_prints_its_seed_and_comes_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failure_prints_its_seed_and_is_reproducible(monkeypatch: pytest.MonkeyPatch) -> None:
     """A core that never waits for the disk is caught, the same way each time."""
     monkeypatch.setattr(Context, "save", without_fsync(Context.save))
     failures = []
@@ -192,7 +192,7 @@ def disk(current_epoch: int, last_vote_epoch: int) -> bytes:
     return render(NodesConf(myself.records, current_epoch, last_vote_epoch))
 
 
-def test_checker_knows_two_votes_in_one_epoch() -> None:
+def test_checker_detects_two_votes_in_one_epoch() -> None:
     safety = Safety()
     safety.about_to_send(1, 4, AuthAck(HEADER), disk(9, 9))
     safety.about_to_send(2, 5, AuthAck(HEADER), disk(9, 9))
@@ -201,12 +201,12 @@ def test_checker_knows_two_votes_in_one_epoch() -> None:
 
 
 @pytest.mark.parametrize("durable", [None, disk(9, 8)])
-def test_checker_knows_a_vote_that_is_not_on_disk(durable: bytes | None) -> None:
+def test_checker_detects_a_vote_that_is_not_on_disk(durable: bytes | None) -> None:
     with pytest.raises(InvariantError, match="sends a vote of epoch 9"):
         Safety().about_to_send(1, 4, AuthAck(HEADER), durable)
 
 
-def test_checker_knows_a_request_in_an_epoch_that_is_not_on_disk() -> None:
+def test_checker_detects_a_request_in_an_epoch_that_is_not_on_disk() -> None:
     with pytest.raises(InvariantError, match="asks for votes in epoch 9 with 8"):
         Safety().about_to_send(4, 1, AuthRequest(HEADER), disk(8, 8))
 
@@ -226,7 +226,7 @@ def formed() -> Cluster:
     return cluster
 
 
-def test_checker_knows_two_owners_under_one_epoch() -> None:
+def test_checker_detects_two_owners_under_one_epoch() -> None:
     cluster = formed()
     one, other = cluster.core(1).state, cluster.core(2).state
     other.assign(SlotSet([0]), other.me)
@@ -275,7 +275,9 @@ def follow_another(cluster: Cluster) -> None:
         (follow_another, "follows"),
     ],
 )
-def test_checker_knows_what_is_not_at_rest(spoil: Callable[[Cluster], None], difference: str) -> None:
+def test_checker_detects_a_cluster_that_has_not_converged(
+    spoil: Callable[[Cluster], None], difference: str
+) -> None:
     cluster = formed()
     spoil(cluster)
     assert re.search(difference, unsettled(cluster.cores()) or "")

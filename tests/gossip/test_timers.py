@@ -5,7 +5,7 @@ from random import Random
 from gossip.timers import Timers
 
 
-def test_keys_come_up_in_order_and_once() -> None:
+def test_timers_fire_once_and_in_order() -> None:
     timers: Timers[str] = Timers()
     for key, due_ms in (("c", 30), ("a", 10), ("b", 20)):
         timers.at(key, due_ms)
@@ -25,7 +25,7 @@ def test_a_deadline_can_move_both_ways_but_by_only_makes_it_earlier() -> None:
     assert timers.next_ms() == 5
 
 
-def test_what_is_cancelled_does_not_come_up() -> None:
+def test_a_cancelled_timer_does_not_fire() -> None:
     timers: Timers[str] = Timers()
     timers.at("a", 10)
     timers.cancel("a")
@@ -33,7 +33,7 @@ def test_what_is_cancelled_does_not_come_up() -> None:
     assert timers.pop(100) is None
 
 
-def test_against_a_plain_dictionary() -> None:
+def test_timers_match_a_dictionary_model() -> None:
     rng = Random(1)
     timers: Timers[int] = Timers()
     plain: dict[int, int] = {}

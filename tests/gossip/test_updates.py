@@ -15,7 +15,7 @@ def claim(cluster: InstantCluster, claimer: Resident, receiver: Resident, slots:
     cluster.say(claimer, receiver, Ping(header, MessageType.PONG))
 
 
-def test_a_free_slot_goes_to_who_claims_it(cluster: InstantCluster) -> None:
+def test_a_free_slot_goes_to_its_claimant(cluster: InstantCluster) -> None:
     """Rule 1: if a slot is unassigned and a known node claims it, it is associated with it."""
     a, b = cluster.add(), cluster.add()
     cluster.join(a, b)
@@ -56,7 +56,7 @@ def test_an_update_is_believed_if_its_epoch_is_greater(cluster: InstantCluster) 
     assert a.sees(c).config_epoch == 9
 
 
-def test_an_update_about_ourselves_tells_nothing_new(cluster: InstantCluster) -> None:
+def test_an_update_about_ourselves_is_ignored(cluster: InstantCluster) -> None:
     a, b, _ = cluster.cluster(3)
     cluster.say(b, a, Update(b.header(), a.id, a.me.config_epoch, SlotSet([0])))
     assert len(a.me.slots) > 1
@@ -78,7 +78,7 @@ def test_keys_of_slots_lost_are_given_up(cluster: InstantCluster) -> None:
     assert a.me.is_primary
 
 
-def test_losing_the_last_slot_means_following_who_took_it(cluster: InstantCluster) -> None:
+def test_losing_the_last_slot_means_following_its_new_owner(cluster: InstantCluster) -> None:
     """A primary left without slots becomes a replica of the node that took the last of them."""
     a, b, _ = cluster.cluster(3)
     claim(cluster, b, a, b.me.slots | a.me.slots, 9)
@@ -123,7 +123,7 @@ def test_a_replica_follows_the_slots_of_its_primary(cluster: InstantCluster) -> 
     assert replica.me.shard_id == replica.sees(b).shard_id
 
 
-def test_a_replicas_claim_binds_nobody(cluster: InstantCluster) -> None:
+def test_a_replicas_claim_assigns_no_slots(cluster: InstantCluster) -> None:
     """A replica repeats its primary's slots; only a primary's claim counts."""
     _a, b, c, replica = cluster.cluster(3, 1)[:4]
     header = replica.header()._replace(slots=c.me.slots, config_epoch=99)
@@ -188,7 +188,7 @@ def test_news_older_than_a_promotion_is_ignored(cluster: InstantCluster) -> None
     assert b.logged("Ignore stale message from")
 
 
-def test_a_replica_of_a_replica_follows_the_one_above(cluster: InstantCluster) -> None:
+def test_a_replica_of_a_replica_follows_the_primary(cluster: InstantCluster) -> None:
     """Chains are cut short."""
     a, b, _, replica = cluster.cluster(3, 1)[:4]
     cluster.say(a, replica, Ping(steps_down(a, b.id, slots=b.me.slots), MessageType.PONG))

@@ -62,7 +62,7 @@ HEADER = Header(
 EXT_HEADER = HEADER._replace(message_flags=MessageFlag.EXT_DATA)
 
 
-def test_captures_are_here() -> None:
+def test_capture_fixtures_exist() -> None:
     """Without the frames the tests below would pass on nothing."""
     assert len(CAPTURED) == 56
 
@@ -165,7 +165,7 @@ def test_decodes_captured_frame_as_recorded(path: Path, entry: dict[str, Any]) -
         assert (len(message.gossip), len(entry["ext"])) == (entry["count"], entry["extensions"])
 
 
-def test_captures_hold_what_the_families_read_differently() -> None:
+def test_captures_cover_differences_between_redis_and_valkey() -> None:
     said = {name: set[str]() for name in ("redis-8.8", "valkey-9.1")}
     for name, fields in said.items():
         for path in (BUS / name).glob("*-PING.bin"):
@@ -402,7 +402,7 @@ def test_without_the_flag_the_count_of_extensions_means_nothing() -> None:
         (b"caf\xe9", "caf\ufffd"),
     ],
 )
-def test_a_name_for_people_is_any_text(sent: bytes, read: str) -> None:
+def test_a_human_node_name_is_any_text(sent: bytes, read: str) -> None:
     """Valkey forbids some punctuation alone; what nodes.conf cannot hold is replaced."""
     padded = sent + bytes(8 - len(sent) % 8)
     frame = encode(Ping(HEADER, MessageType.PING, (), Extensions(passed_over=((1, padded),))))
@@ -431,7 +431,7 @@ SENSELESS = {
 
 
 @pytest.mark.parametrize("extension", SENSELESS.values(), ids=SENSELESS)
-def test_an_extension_that_makes_no_sense_is_passed_over(extension: tuple[int, bytes]) -> None:
+def test_an_invalid_extension_is_ignored(extension: tuple[int, bytes]) -> None:
     """The rest of the heartbeat counts, and the link stays."""
     type_, payload = extension
     payload += bytes(-len(payload) % 8)
@@ -443,7 +443,7 @@ def test_an_extension_that_makes_no_sense_is_passed_over(extension: tuple[int, b
 
 
 @pytest.mark.parametrize("type_", range(4, 9))
-def test_what_valkey_added_is_not_read_of_redis(type_: int) -> None:
+def test_valkey_fields_are_not_read_from_redis_frames(type_: int) -> None:
     """Type 4 is a secret there, and what comes next may be anything."""
     said = Extensions(passed_over=((type_, b"10.0.0.1".ljust(16, b"\0")),))
     read = decode(encode(Ping(EXT_HEADER, MessageType.PING, (), said)))
@@ -472,7 +472,7 @@ def test_every_forgotten_node_counts() -> None:
         AuthAck(HEADER._replace(ip="1" * 46)),
     ],
 )
-def test_a_value_that_does_not_fit_is_the_writers_mistake(message: Message) -> None:
+def test_a_value_that_does_not_fit_is_a_programming_error(message: Message) -> None:
     with pytest.raises(AssertionError):
         encode(message)
 
@@ -503,7 +503,7 @@ def test_half_a_frame_is_an_error_only_when_the_link_closes() -> None:
         reader.end()
 
 
-def test_garbage_is_refused_before_a_whole_header_is_there() -> None:
+def test_garbage_is_rejected_before_the_header_is_complete() -> None:
     reader = FrameReader()
     assert list(reader.feed(b"RC")) == []
     with pytest.raises(WireError, match="signature b'RCx'"):

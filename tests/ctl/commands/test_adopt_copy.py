@@ -116,7 +116,7 @@ def test_a_folder_that_is_missing_is_named_before_anything_changes(copy: Any) ->
     assert files.read_bytes() == before
 
 
-def test_folders_of_nodes_that_ctl_does_not_start(
+def test_directories_of_unmanaged_nodes_are_adopted(
     original: Any, copy: Any, free_run: Callable[[int], int], fork_node: Callable[..., ForkedNode]
 ) -> None:
     """They know each other, and not where they are, until `fix` introduces them."""

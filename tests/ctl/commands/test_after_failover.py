@@ -57,7 +57,7 @@ def test_a_replica_may_take_over_while_ctl_asks_for_confirmation(
     assert f"127.0.0.1:{successor} is primary" in ctl("failover", str(successor), "--takeover")
 
 
-def test_a_finished_failover_is_a_warning_and_start_is_the_remedy(
+def test_a_finished_failover_is_a_warning_that_suggests_start(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:
     ctl("create", "--nodes", "2", "--base-port", str(free_run(2)))

@@ -77,7 +77,7 @@ def damage(file: Path) -> None:
     file.write_bytes(data)
 
 
-def test_old_ones_go_when_a_new_one_is_there(source: Any, tmp_path: Path) -> None:
+def test_old_backups_are_removed_after_a_new_one_succeeds(source: Any, tmp_path: Path) -> None:
     folder = tmp_path / "backups"
     names = [take(source, folder, "--keep-last", "2") for _ in range(3)]
     assert backups(folder) == names[1:]
@@ -92,7 +92,7 @@ def test_old_ones_go_when_a_new_one_is_there(source: Any, tmp_path: Path) -> Non
     assert set(backups(folder)) > {"notes.txt", "by-hand"}
 
 
-def test_options_that_would_say_nothing_are_refused(source: Any, tmp_path: Path) -> None:
+def test_options_without_effect_are_rejected(source: Any, tmp_path: Path) -> None:
     folder, page = tmp_path / "backups", tmp_path / "page.html"
     name = take(source, folder)
     assert "--html shows one backup" in source("backup", "--list", str(folder), "--html", str(page), status=2)
@@ -106,7 +106,7 @@ def test_options_that_would_say_nothing_are_refused(source: Any, tmp_path: Path)
     assert f"<h1>Backup {name}</h1>" in page.read_text()
 
 
-def test_nodes_are_told_of_the_last_good_one(source: Any, tmp_path: Path) -> None:
+def test_nodes_are_notified_of_the_last_good_backup(source: Any, tmp_path: Path) -> None:
     """And `status` reports how old that is; a failure or a backup by hand changes nothing about it."""
     folder = tmp_path / "backups"
     made = source.json("backup", str(folder), "--keep-last", "5", "--max-age", "1s")
@@ -166,7 +166,7 @@ def test_a_value_that_a_restore_changes_fails_the_test(
     assert len(backups(folder)) == 2
 
 
-def test_a_damaged_backup_is_found_and_passed_over(source: Any, tmp_path: Path) -> None:
+def test_a_damaged_backup_is_detected_and_skipped(source: Any, tmp_path: Path) -> None:
     folder = tmp_path / "backups"
     first, second = take(source, folder), take(source, folder)
     assert "damaged" not in source("backup", "--verify", str(folder))
@@ -294,7 +294,7 @@ cli(["cluster", "backup", "--verify", sys.argv[1], "--test-restore"])
 """
 
 
-def test_what_a_killed_ctl_has_started_ends_with_the_next_test(
+def test_the_next_test_restore_stops_nodes_left_by_a_killed_ctl(
     source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = tmp_path / "backups"

@@ -206,7 +206,7 @@ def test_functions_are_imported(server: Redis, without_functions: Any, way: str)
         assert client.fcall("greet", 1, "string:1") == b"hello value 1"
 
 
-def test_replicas_may_give_the_data(source: Any, tmp_path: Path) -> None:
+def test_a_backup_can_be_taken_from_replicas(source: Any, tmp_path: Path) -> None:
     made = source.json("backup", str(tmp_path / "b"), "--from-replicas")
     assert [shard["source_role"] for shard in made["shards"]] == ["replica"] * 3
     assert made["keys"] == sum(
@@ -214,7 +214,7 @@ def test_replicas_may_give_the_data(source: Any, tmp_path: Path) -> None:
     )
 
 
-def test_what_the_cluster_has_already_is_never_chosen_over(source: Any, target: Any, tmp_path: Path) -> None:
+def test_existing_keys_are_never_overwritten_by_default(source: Any, target: Any, tmp_path: Path) -> None:
     where = str(tmp_path / "b")
     keys = source.json("backup", where)["keys"]
     with cluster(target) as client:
@@ -229,7 +229,7 @@ def test_what_the_cluster_has_already_is_never_chosen_over(source: Any, target: 
     assert "mutually exclusive" in target("restore", where, "--replace", "--skip-existing", status=2)
 
 
-def test_a_restore_that_was_stopped_is_gone_on_with(
+def test_an_interrupted_restore_is_resumed(
     source: Any, target: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     where = str(tmp_path / "b")
@@ -418,7 +418,7 @@ def test_other_databases_are_chosen_or_refused(server: Redis, target: Any) -> No
         assert target.json("import", address(server), "--yes", "--db", "3", *way)["keys"] == 1
 
 
-def test_what_cannot_be_imported_is_told_in_a_line(server: Redis, target: Any, tmp_path: Path) -> None:
+def test_an_import_error_is_reported_in_one_line(server: Redis, target: Any, tmp_path: Path) -> None:
     server.config_set("requirepass", "secret")
     assert "NOAUTH" in target("import", address(server), "--yes", status=1)
     assert "WRONGPASS" in target("import", address(server), "--yes", "--source-password", "x", status=1)
@@ -485,7 +485,7 @@ def test_writes_are_followed_until_the_cut_over(
         writer.join()
 
 
-def test_following_ends_at_what_would_undo_the_cluster(server: Redis, target: Any) -> None:
+def test_a_live_import_stops_at_a_destructive_command(server: Redis, target: Any) -> None:
     def flush_when_followed() -> None:
         await_follower(server)
         server.set("a", 1)
@@ -500,7 +500,7 @@ def test_following_ends_at_what_would_undo_the_cluster(server: Redis, target: An
         assert client.get("integer") == b"12345"
 
 
-def test_a_source_that_dies_midway_is_told(server: Redis, target: Any) -> None:
+def test_a_source_that_dies_midway_is_reported(server: Redis, target: Any) -> None:
     def die_when_followed() -> None:
         await_follower(server)
         server.shutdown(nosave=True, now=True)

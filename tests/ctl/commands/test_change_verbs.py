@@ -99,7 +99,7 @@ def quiet_check(made: Any) -> None:
 
 
 @pytest.mark.parametrize("way", [(), ("--no-atomic",)], ids=["best", "migrate"])
-def test_a_reshard_there_and_back_is_not_felt_by_clients(made: Any, way: tuple[str, ...]) -> None:
+def test_clients_do_not_notice_a_reshard_and_its_reversal(made: Any, way: tuple[str, ...]) -> None:
     first, *_ = ports(made)
     fill(made, 2000)
     with writers(first):
@@ -126,7 +126,7 @@ def test_a_dry_run_shows_steps_keys_bytes_and_risks_and_changes_nothing(made: An
     assert slot_counts(made) == before
 
 
-def test_mistakes_are_told_before_anything_is_changed(made: Any) -> None:
+def test_usage_errors_are_reported_before_any_change(made: Any) -> None:
     before = slot_counts(made)
     first, second, _, replica, *_ = map(str, ports(made))
     refusals = [

@@ -56,7 +56,7 @@ def test_nodes_lists_ids_and_processes(made: Any) -> None:
         assert node["server"].startswith(("shoal 0.", "redis 7"))
 
 
-def test_check_is_content(made: Any) -> None:
+def test_check_passes_on_a_healthy_cluster(made: Any) -> None:
     text = made("check")
     assert "no problems found" in text
     assert "all 6 nodes are on one host" in text
@@ -80,7 +80,7 @@ def test_call_fails_when_a_node_answers_with_an_error(made: Any) -> None:
     assert "no node 1 in the cluster" in made("call", "--node", "1", "PING", status=2)
 
 
-def test_logs_show_the_ends_of_all_or_one(made: Any) -> None:
+def test_logs_show_the_tail_of_all_nodes_or_one(made: Any) -> None:
     first, second, *_ = ports(made)
     text = made("logs", "-n", "1")
     assert [line.split()[0] for line in text.splitlines()] == [str(port) for port in ports(made)]
@@ -129,7 +129,7 @@ def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> No
     assert nodes[f"127.0.0.1:{second}"]["role"] == "replica"
 
 
-def test_force_and_takeover_are_two_ways(made: Any) -> None:
+def test_failover_with_force_and_with_takeover(made: Any) -> None:
     assert "are mutually exclusive" in made(
         "failover", str(ports(made)[0]), "--force", "--takeover", status=2
     )

@@ -17,7 +17,7 @@ from ctl.errors import CtlError, UsageError
 from ctl.snapshot import Address
 
 
-def test_ctrl_c_is_heard_at_once_and_says_so_while_something_is_finished(
+def test_ctrl_c_is_acknowledged_while_a_step_finishes(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(common, "STOPPING_NOTICE_S", 0.01)
@@ -35,7 +35,7 @@ def test_ctrl_c_is_heard_at_once_and_says_so_while_something_is_finished(
         common.run(work)
 
 
-def test_ctrl_c_that_has_nothing_to_wait_for_ends_in_silence(capsys: pytest.CaptureFixture[str]) -> None:
+def test_ctrl_c_is_silent_when_nothing_is_pending(capsys: pytest.CaptureFixture[str]) -> None:
     async def work() -> None:
         os.kill(os.getpid(), signal.SIGINT)
         await trio.sleep_forever()
@@ -60,7 +60,7 @@ def test_a_piped_answer_counts(
     assert type(caught.value) is error
 
 
-def test_addresses_as_people_type_them() -> None:
+def test_common_address_spellings_are_accepted() -> None:
     assert address("7000") == Address("127.0.0.1", 7000)
     assert addresses("7000, [::1]:7001,") == (Address("127.0.0.1", 7000), Address("::1", 7001))
     for wrong in ("0", "70000", "host", "host:"):

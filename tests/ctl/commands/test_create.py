@@ -24,9 +24,7 @@ def ctl_forks() -> None:
     """How ctl itself starts nodes is tested here."""
 
 
-def test_from_nothing_to_a_cluster_and_back(
-    ctl: Any, redis_server_path: str, free_run: Callable[[int], int]
-) -> None:
+def test_create_and_destroy(ctl: Any, redis_server_path: str, free_run: Callable[[int], int]) -> None:
     """Directives, from --node-option and after --, reach every node; destroy leaves nothing."""
     base = free_run(3)
     arguments = ["--nodes", "3", "--replicas", "0", "--server", redis_server_path, "--base-port", str(base)]
@@ -69,7 +67,7 @@ def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
     assert "unsynced-writes" in ctl("doctor", "--json", status=1)
 
 
-def test_durable_needs_replicas_of_our_own(ctl: Any) -> None:
+def test_durable_mode_needs_shoal_replicas(ctl: Any) -> None:
     assert "--durable needs replicas" in ctl("create", "--durable", "--replicas", "0", status=2)
     assert "a different server" in ctl("create", "--durable", "--server", "redis-server", status=2)
     assert "--durable is for nodes that create starts" in ctl("create", "h:1", "--durable", status=2)
@@ -156,7 +154,7 @@ def test_addresses_that_do_not_answer_are_all_named(ctl: Any, free_port: Callabl
     assert f"{', '.join(sorted(nobody))}: connection refused" in text
 
 
-def test_options_of_local_clusters_do_not_go_with_addresses(ctl: Any) -> None:
+def test_local_cluster_options_conflict_with_addresses(ctl: Any) -> None:
     assert "--base-port is for nodes that create starts" in ctl(
         "create", "h:1", "--base-port", "7000", status=2
     )
@@ -164,7 +162,7 @@ def test_options_of_local_clusters_do_not_go_with_addresses(ctl: Any) -> None:
     assert "is named twice" in ctl("create", "127.0.0.1:1", "127.0.0.1:1", status=2)
 
 
-def test_taken_default_ports_are_said_and_others_found(
+def test_busy_default_ports_are_reported_and_others_chosen(
     ctl: Any, start_redis: Callable[..., Any], redis_server_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     taken = start_redis().port
@@ -176,7 +174,7 @@ def test_taken_default_ports_are_said_and_others_found(
     ]
 
 
-def test_a_node_that_does_not_start_is_reported_with_its_last_words(
+def test_a_node_that_fails_to_start_is_reported_with_its_last_log_message(
     ctl: Any, redis_server_path: str, free_run: Callable[[int], int]
 ) -> None:
     create = ["create", "--nodes", "2", "--replicas", "0", "--server", redis_server_path]

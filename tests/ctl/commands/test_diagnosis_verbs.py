@@ -64,13 +64,13 @@ def test_explain_a_slot_and_a_node(made: Any, nodes: list[Redis]) -> None:
     assert "Its replication link is up." in made("explain", nodes[4].cluster("MYID"))
 
 
-def test_explain_takes_one_thing(made: Any) -> None:
+def test_explain_takes_exactly_one_subject(made: Any) -> None:
     assert "explain takes exactly one argument" in made("explain", status=2)
     assert "explain takes exactly one argument" in made("explain", "x", "--slot", "1", status=2)
     assert made.json("explain", str(ports(made)[0]))["kind"] == "node"
 
 
-def test_text_of_users_does_not_reach_the_terminal_raw(made: Any, nodes: list[Redis]) -> None:
+def test_user_text_is_escaped_for_the_terminal(made: Any, nodes: list[Redis]) -> None:
     hostile = "\x1b]0;x\x07{tag}\u202e\u009b2K\n"
     node = ["--node", str(ports(made)[0])]
     nodes[0].config_set("proc-title-template", "{title} \x1b[2J\u202e")
@@ -132,7 +132,7 @@ def codes_now(made: Any) -> set[str]:
         return set(codes(made, status=1))
 
 
-def test_watch_prints_a_document_a_look_and_ends_after_so_many(made: Any, nodes: list[Redis]) -> None:
+def test_watch_prints_one_document_per_sample_up_to_the_count(made: Any, nodes: list[Redis]) -> None:
     lines = made("watch", "--json", "--count", "3", "--interval", "0.1").splitlines()
     samples = [json.loads(line) for line in lines]
     assert [len(sample["nodes"]) for sample in samples] == [6, 6, 6]
@@ -179,12 +179,12 @@ def watching(made: Any) -> Iterator[Watching]:
     watching.process.communicate()
 
 
-def test_ctrl_c_ends_a_watch_well(watching: Watching) -> None:
+def test_ctrl_c_ends_watch_cleanly(watching: Watching) -> None:
     assert "watching" in watching.lines[0]
     assert watching.end() == 0
 
 
-def test_a_slot_on_its_way_is_told(made: Any, nodes: list[Redis], watching: Watching) -> None:
+def test_a_migrating_slot_is_reported(made: Any, nodes: list[Redis], watching: Watching) -> None:
     source, target = nodes[0].cluster("MYID"), nodes[1].cluster("MYID")
     nodes[1].execute_command("CLUSTER", "SETSLOT", 100, "IMPORTING", source)
     nodes[0].execute_command("CLUSTER", "SETSLOT", 100, "MIGRATING", target)

@@ -18,7 +18,7 @@ def owner(made: Any) -> Iterator[Redis]:
         yield client
 
 
-def test_a_fresh_cluster_is_held_against_the_checklist(made: Any, owner: Redis) -> None:
+def test_doctor_runs_its_checklist_on_a_fresh_cluster(made: Any, owner: Redis) -> None:
     document = made.json("doctor", "--sample", "0", status=1)
     codes = {each["code"]: each for each in document["findings"]}
     assert {"no-maxmemory", "no-password"} <= set(codes)
@@ -47,7 +47,7 @@ def test_big_and_hot_keys_are_found_and_sampling_is_bounded(made: Any, owner: Re
     assert made.json("doctor", "--sample", "50", status=1)["sampled_keys"] == 50
 
 
-def test_it_is_read_as_check_is(made: Any) -> None:
+def test_doctor_output_has_the_format_of_check(made: Any) -> None:
     text = made("doctor", "--sample", "10", status=1)
     assert text.startswith("cluster ok · 3 primaries, 3 replicas")
     assert "warning  maxmemory is 0 (no limit) on" in text

@@ -80,7 +80,7 @@ def test_the_format_has_not_changed(tmp_path: Path) -> None:
     assert read_history(FORMAT_1).setup == SETUP
 
 
-def test_a_whole_history_is_audited() -> None:
+def test_a_complete_history_is_audited() -> None:
     found = json.loads(report(FORMAT_1, "--json", status=0))
     assert (found["verdict"], found["complete"], found["notes"]) == ("passed", True, ["a note"])
     assert found["lost"] == [{"key": "k", "number": 2, "acked_ms": -10, "node": OLD}]
@@ -105,7 +105,7 @@ def test_an_interrupted_drill_keeps_its_exit_status(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("count", range(3, len(RECORDS)))
-def test_a_history_that_stops_early_fails_but_invents_nothing(tmp_path: Path, count: int) -> None:
+def test_a_truncated_history_fails_without_false_findings(tmp_path: Path, count: int) -> None:
     path = record(tmp_path / "history", RECORDS[:count])
     found = json.loads(report(path, "--json", "--html", tmp_path / "charts", status=1))
     assert not found["complete"]
@@ -115,7 +115,7 @@ def test_a_history_that_stops_early_fails_but_invents_nothing(tmp_path: Path, co
     assert found["phantoms"] == found["vanished"] == found["stale"] == []
 
 
-def test_a_file_cut_anywhere_is_read_up_to_its_last_whole_record(tmp_path: Path) -> None:
+def test_a_truncated_file_is_read_up_to_its_last_complete_record(tmp_path: Path) -> None:
     path = tmp_path / "history"
     ends = [record(path, RECORDS[:count]).stat().st_size for count in range(len(RECORDS) + 1)]
     intact = path.read_bytes()
@@ -157,7 +157,7 @@ def test_a_damaged_file_never_passes(tmp_path: Path) -> None:
         (None, "No such file"),
     ],
 )
-def test_a_file_that_is_something_else(tmp_path: Path, content: bytes | None, error: str) -> None:
+def test_a_file_of_another_format_is_rejected(tmp_path: Path, content: bytes | None, error: str) -> None:
     if content is not None:
         (tmp_path / "file").write_bytes(content)
     assert error in " ".join(report(tmp_path / "file", status=1).split())

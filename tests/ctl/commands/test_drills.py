@@ -106,7 +106,7 @@ def no_trace(drills: Drills) -> None:
             assert node.config_get("loglevel") == {"loglevel": "notice"}
 
 
-def test_kill_tells_of_the_fail_over(shoal: Drills, tmp_path: Path) -> None:
+def test_kill_reports_the_failover(shoal: Drills, tmp_path: Path) -> None:
     page, charts = tmp_path / "kill.html", tmp_path / "charts"
     history, charts_again = str(tmp_path / "history"), tmp_path / "charts-again"
     pages = ("--report", str(page), "--html", str(charts), "--history", history)
@@ -188,7 +188,7 @@ def test_sentinels_are_drilled_by_commands_of_the_operator(watched: Drills, tmp_
     assert "told to clients" in milestones(report)
 
 
-def test_partition_names_what_the_minority_acknowledged_in_vain(shoal: Drills) -> None:
+def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drills) -> None:
     """A primary alone goes on until the node time-out; the drill must see that, or it sees nothing."""
     report = shoal.report("partition", "--duration", "3", "--max-lost", "0", status=1)
     failed = [each["what"] for each in report["judgements"] if not each["passed"]]
@@ -203,7 +203,7 @@ def test_partition_names_what_the_minority_acknowledged_in_vain(shoal: Drills) -
     no_trace(shoal)
 
 
-def test_what_makes_no_sense_is_refused_before_anything_happens(shoal: Drills) -> None:
+def test_invalid_options_are_rejected_before_the_drill_starts(shoal: Drills) -> None:
     assert "no node 9" in shoal("kill", "9", "--yes", status=2)
     assert "not longer than the node time-out" in shoal("pause", "--duration", "0.5", "--yes", status=2)
     assert "must be given together" in shoal("kill", "--fault-command", "true", "--yes", status=2)
@@ -274,7 +274,7 @@ def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:
     no_trace(redis)
 
 
-def test_redis_servers_cannot_be_parted(redis: Drills) -> None:
+def test_redis_servers_cannot_be_partitioned(redis: Drills) -> None:
     assert "does not allow DEBUG FAULT" in redis("partition", "--yes", status=1)
 
 
@@ -309,19 +309,19 @@ def test_redis_servers_are_drilled(redis: Drills, drill: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_paused_primary_invents_nothing(shoal: Drills) -> None:
+def test_a_paused_primary_produces_no_phantom_values(shoal: Drills) -> None:
     report = shoal.report("pause", "--max-lost", "0")
     assert report["verdict"] == "passed"
     assert "no answer" in {each["kind"] for each in report["errors"]}
 
 
 @pytest.mark.slow
-def test_rolling_restart_of_ours(shoal: Drills) -> None:
+def test_rolling_restart_of_shoal_nodes(shoal: Drills) -> None:
     assert shoal.report("restart-rolling", "--max-lost", "0")["verdict"] == "passed"
 
 
 @pytest.mark.slow
-def test_a_slow_disk_is_felt_where_every_write_is_synced(shoal: Drills) -> None:
+def test_a_slow_disk_delays_writes_that_are_synced(shoal: Drills) -> None:
     for port in shoal.ports:
         with Redis(port=port) as node:
             node.config_set("appendfsync", "always")

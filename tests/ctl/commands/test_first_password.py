@@ -102,7 +102,7 @@ def test_a_password_is_refused_while_masteruser_differs(ctl: Any, free_run: Call
     assert "masteruser differs" in ctl("set-config", "requirepass", "first", "--yes", status=1)
 
 
-def test_check_finds_it_among_servers_that_sentinels_watch(
+def test_check_finds_a_refused_login_among_servers_with_sentinels(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
     port = free_run(2)

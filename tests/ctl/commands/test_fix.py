@@ -129,7 +129,7 @@ def test_a_half_done_move_is_finished(broken: Broken) -> None:
     assert broken.codes() == set()
 
 
-def test_a_move_that_never_began_is_taken_back(broken: Broken) -> None:
+def test_a_move_that_never_began_is_reverted(broken: Broken) -> None:
     broken.owner.set(broken.keys[0], "old")
     broken.setslot(broken.other, "IMPORTING", broken.owner_id)
     dry = broken.made.json("fix", "--dry-run")
@@ -201,7 +201,7 @@ def stray(broken: Broken, *commands: tuple[str, ...]) -> None:
     broken.setslot(broken.other, "STABLE")
 
 
-def test_strays_go_to_their_owner_unless_it_has_something_else(broken: Broken) -> None:
+def test_stray_keys_go_to_their_owner_unless_values_conflict(broken: Broken) -> None:
     one, two, three = broken.keys
     broken.owner.sadd(two, "x", "y", "z")
     broken.owner.set(three, "owner's")
@@ -229,7 +229,7 @@ def test_strays_are_found_among_many_keys_too(broken: Broken, monkeypatch: pytes
     assert values(broken) == {"a": "here", "b": "lost", "c": None}
 
 
-def test_a_slot_without_owner_is_covered_on_request_by_who_has_its_keys(broken: Broken) -> None:
+def test_an_unowned_slot_is_assigned_on_request_to_the_node_with_its_keys(broken: Broken) -> None:
     broken.owner.set(broken.keys[0], "kept")
     broken.owner.execute_command("CLUSTER", "DELSLOTS", broken.slot)
     assert "uncovered-slots" in broken.codes()
@@ -240,7 +240,7 @@ def test_a_slot_without_owner_is_covered_on_request_by_who_has_its_keys(broken: 
 
 
 @pytest.mark.slow
-def test_a_slot_without_owner_or_keys_goes_to_somebody(broken: Broken) -> None:
+def test_an_unowned_empty_slot_is_assigned(broken: Broken) -> None:
     broken.owner.execute_command("CLUSTER", "DELSLOTS", broken.slot)
     broken.fix("--cover-uncovered")
     assert broken.codes() == set()
@@ -285,7 +285,7 @@ def wait_until_sound(broken: Broken) -> None:
     wait_until(lambda: not broken.codes(), "the cluster is sound")
 
 
-def test_epochs_that_collide_are_made_different(broken: Broken) -> None:
+def test_epoch_collisions_are_resolved(broken: Broken) -> None:
     """Nodes that see each other resolve this themselves at once, so the collision is made in what we saw; the
     repair of it is real.
     """

@@ -52,7 +52,7 @@ def test_the_keys_that_cost_most_are_found(made: Any) -> None:
         assert client.execute_command("HOTKEYS", "GET") is None  # nothing is left behind
 
 
-def test_what_somebody_else_tracks_goes_on(made: Any) -> None:
+def test_tracking_started_by_another_client_keeps_running(made: Any) -> None:
     with Redis(port=made.cluster.nodes[0].port) as client:
         if "hotkeys" not in client.command():
             pytest.skip("this server has no HOTKEYS")

@@ -58,7 +58,9 @@ def unheard(start_redis: Callable[..., Any], free_port: Callable[[], int]) -> It
     bus.close()
 
 
-def test_the_others_must_hear_it(ctl: Any, free_run: Callable[[int], int], unheard: Any) -> None:
+def test_members_must_hear_a_joining_node_on_the_bus(
+    ctl: Any, free_run: Callable[[int], int], unheard: Any
+) -> None:
     """It calls itself connected, and the others, which list it, soon suspect it."""
     soon = ("--node-option", "cluster-node-timeout=500")
     ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)), *soon)

@@ -53,7 +53,7 @@ def test_an_upgrade_keeps_users_and_settings(
         assert node(each).config_get("maxmemory") == {"maxmemory": "104857600"}
 
 
-def test_a_stop_keeps_them_and_what_was_edited_meanwhile_counts(
+def test_stop_saves_users_and_settings_and_keeps_manual_edits(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
     port = free_run(2)
@@ -71,7 +71,7 @@ def test_a_stop_keeps_them_and_what_was_edited_meanwhile_counts(
     assert node(port).config_get("timeout")["timeout"] == "77"
 
 
-def test_a_file_of_users_is_kept_and_copied(
+def test_an_acl_file_is_saved_and_copied(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
     port = free_run(3)
@@ -97,7 +97,7 @@ def test_a_file_of_users_is_kept_and_copied(
 
 
 @pytest.mark.parametrize("started", ["by ctl", "by somebody"])
-def test_a_new_node_has_what_all_others_have_and_the_rest_is_named(
+def test_a_new_node_gets_shared_state_and_differences_are_reported(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any, started: str
 ) -> None:
     port = free_run(3)
@@ -147,7 +147,7 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
             subprocess.run([program("redis-cli"), "-p", str(each), "SHUTDOWN", "NOSAVE"], check=False)
 
 
-def test_replicas_that_sentinels_watch_too(
+def test_servers_with_sentinels_keep_users_and_settings(
     watched: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
     port = free_run(8)
@@ -161,7 +161,7 @@ def test_replicas_that_sentinels_watch_too(
     assert all(knows_alice(node(each)) for each in (port, port + 1, port + 2))
 
 
-def test_running_nodes_that_differ_are_told_of_before_they_are_joined(
+def test_differences_between_nodes_are_reported_before_they_join(
     ctl: Any, node: Callable[..., Any], start_peer: Any
 ) -> None:
     servers = [start_peer("redis-server", "--cluster-enabled", "yes") for _ in range(3)]

@@ -44,7 +44,7 @@ SERVERS = [
 
 
 @pytest.mark.parametrize("server", SERVERS)
-def test_clients_see_no_error_and_a_restart_keeps_the_new_one(
+def test_clients_see_no_error_and_a_restart_keeps_the_new_password(
     ctl: Any, free_run: Callable[[int], int], server: str
 ) -> None:
     command = server if server == "shoal" else program(server)
@@ -69,9 +69,7 @@ def test_clients_see_no_error_and_a_restart_keeps_the_new_one(
     assert NEW not in said
 
 
-def test_a_node_that_was_down_gets_it_when_it_is_back_and_a_fail_over_makes_no_difference(
-    ctl: Any, free_run: Callable[[int], int]
-) -> None:
+def test_rotation_survives_a_stopped_node_and_a_failover(ctl: Any, free_run: Callable[[int], int]) -> None:
     ports = create(ctl, free_run(6))
     ctl("stop", str(ports[3]))
     # Clients of a primary that dies see that, so there are none here.
@@ -96,7 +94,7 @@ def role(port: int) -> str:
         return str(client.info("replication")["role"])
 
 
-def test_it_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int], int]) -> None:
+def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int], int]) -> None:
     ports = create(ctl, free_run(6))
     journals = ctl.directory / "ctl-journal"
     with Redis(port=ports[0], password=OLD, client_name="billing") as client:
@@ -131,7 +129,7 @@ def test_it_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int
     assert "cluster ok" in ctl("status")
 
 
-def test_a_user_of_a_file_gets_another_one_and_nobody_else_does(
+def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
     ports = create(ctl, free_run(2), "--replicas", "0", nodes=2)
@@ -162,7 +160,7 @@ def test_a_user_of_a_file_gets_another_one_and_nobody_else_does(
 
 
 @pytest.mark.needs("redis-8/redis-server")
-def test_where_nodes_do_not_tell_a_client_that_is_refused_gets_the_old_one_back(
+def test_a_refused_client_restores_the_old_password_on_servers_without_login_tracking(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:
     server = program("redis-8/redis-server")
@@ -193,7 +191,7 @@ def test_where_nodes_do_not_tell_a_client_that_is_refused_gets_the_old_one_back(
     assert not any(takes(port, OLD) for port in ports)
 
 
-def test_mistakes_are_told_at_once_and_no_password_is(ctl: Any, free_run: Callable[[int], int]) -> None:
+def test_usage_errors_are_immediate_and_print_no_password(ctl: Any, free_run: Callable[[int], int]) -> None:
     given = {"SHOAL_NEW_PASSWORD": NEW}
     ports = create(ctl, free_run(2), "--replicas", "0", nodes=2)
     mistaken = ctl("rotate-password", "s3cret-typed-here", "--yes", status=2, **given)

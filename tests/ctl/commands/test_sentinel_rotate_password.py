@@ -56,7 +56,7 @@ def epoch(watched: Any) -> int:
 
 
 @pytest.mark.parametrize("server", SERVERS)
-def test_clients_see_no_error_nobody_fails_over_and_a_restart_keeps_the_new_one(
+def test_rotation_causes_no_client_error_or_failover_and_survives_a_restart(
     watched: Any, free_run: Callable[[int], int], server: str
 ) -> None:
     command = server if server == "shoal" else program(server)
@@ -109,7 +109,7 @@ def test_a_fail_over_and_a_sentinel_that_was_down(watched: Any, free_run: Callab
 
 
 @pytest.mark.parametrize("server", SERVERS)
-def test_it_is_stopped_resumed_and_rolled_back(
+def test_rotation_is_stopped_resumed_and_rolled_back(
     watched: Any, free_run: Callable[[int], int], server: str
 ) -> None:
     command = server if server == "shoal" else program(server)
@@ -142,7 +142,9 @@ def test_it_is_stopped_resumed_and_rolled_back(
 
 
 @pytest.mark.parametrize("server", SERVERS)
-def test_the_sentinels_alone(watched: Any, free_run: Callable[[int], int], server: str) -> None:
+def test_only_the_sentinels_password_is_rotated(
+    watched: Any, free_run: Callable[[int], int], server: str
+) -> None:
     command = server if server == "shoal" else program(server)
     servers, sentinels = create(watched, free_run, "--server", command)
     said = watched("rotate-password", "--only", "sentinels", *QUIET, SHOAL_NEW_PASSWORD=NEW)
@@ -162,7 +164,7 @@ def test_the_sentinels_alone(watched: Any, free_run: Callable[[int], int], serve
 
 
 @pytest.mark.needs("valkey-9/valkey-server")
-def test_a_sentinel_that_could_not_read_its_file_again_is_spared(
+def test_a_password_that_a_sentinel_could_not_reload_is_rejected(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
     servers, _ = create(watched, free_run, "--server", program("valkey-9/valkey-server"))
@@ -173,7 +175,9 @@ def test_a_sentinel_that_could_not_read_its_file_again_is_spared(
     assert takes(servers[0], OLD)
 
 
-def test_mistakes_are_told_at_once_and_a_plan_can_wait(watched: Any, free_run: Callable[[int], int]) -> None:
+def test_usage_errors_are_immediate_and_a_plan_can_be_applied_later(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
     given = {"SHOAL_NEW_PASSWORD": NEW}
     servers, sentinels = create(watched, free_run)
     plan = str(watched.directory / "plan.json")

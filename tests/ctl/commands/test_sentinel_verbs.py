@@ -50,9 +50,7 @@ def server(request: pytest.FixtureRequest) -> list[str]:
     return ["--server", request.getfixturevalue("redis_server_path")] if request.param == "redis" else []
 
 
-def test_from_nothing_to_a_watched_primary_and_back(
-    watched: Any, free_run: Callable[[int], int], server: list[str]
-) -> None:
+def test_create_and_destroy(watched: Any, free_run: Callable[[int], int], server: list[str]) -> None:
     """With a password that clients, replicas and sentinels need; a primary that dies is replaced."""
     # redis-server 7.0 rewrites sentinel.conf without quotes, and cannot read such a password again.
     password = "secret" if server else 'two "words"'
@@ -89,7 +87,7 @@ def test_from_nothing_to_a_watched_primary_and_back(
     assert not watched.directory.exists()
 
 
-def test_an_operators_fail_over_tells_how_long_writes_waited(
+def test_a_manual_failover_reports_how_long_writes_waited(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
     made = watched.json("create", *ports_of(free_run))
@@ -111,7 +109,7 @@ def test_an_operators_fail_over_tells_how_long_writes_waited(
     assert "already holds a primary with sentinels (6 of its 6 nodes running)" in watched("create", status=1)
 
 
-def test_what_makes_no_sense_is_refused_before_anything_starts(
+def test_invalid_options_are_rejected_before_anything_starts(
     watched: Any, start_redis: Callable[..., Any], tmp_path: Path
 ) -> None:
     for args, said in (
@@ -160,7 +158,7 @@ def lonely_sentinel(redis_server_path: str, free_port: Callable[[], int], tmp_pa
     process.wait()
 
 
-def test_replicas_and_sentinels_come_and_go(
+def test_replicas_and_sentinels_are_added_and_removed(
     watched: Any, free_run: Callable[[int], int], start_redis: Callable[..., Any], lonely_sentinel: str
 ) -> None:
     """Of this machine and others, of Shoal and Redis: a mixed set is one deployment."""
@@ -194,7 +192,7 @@ def test_replicas_and_sentinels_come_and_go(
     assert not (watched.directory / replica.rpartition(":")[2]).exists()
 
 
-def test_one_more_of_each_kind_is_started(watched: Any, free_run: Callable[[int], int]) -> None:
+def test_a_new_replica_and_a_new_sentinel_are_started(watched: Any, free_run: Callable[[int], int]) -> None:
     options = ["--replicas", "0", "--sentinels", "1", "--password", "secret"]
     watched("create", *ports_of(free_run), *options)
     found = {each["code"] for each in watched.json("check", status=1)["findings"]}
@@ -209,7 +207,7 @@ def test_one_more_of_each_kind_is_started(watched: Any, free_run: Callable[[int]
     assert "no sentinel watches them" in watched("start", replica, status=1)
 
 
-def test_the_doctor_knows_no_clusters_here(watched: Any, ctl: Any, free_run: Callable[[int], int]) -> None:
+def test_doctor_skips_cluster_checks(watched: Any, ctl: Any, free_run: Callable[[int], int]) -> None:
     """And an import into one sees that sentinels watch the source."""
     made = watched.json("create", *ports_of(free_run))
     ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))

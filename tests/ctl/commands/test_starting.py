@@ -24,7 +24,7 @@ def test_the_environment_that_made_the_cluster_may_be_gone(ctl: Any, free_run: C
     assert started["notes"] == []
 
 
-def test_another_version_than_before_is_told(ctl: Any, free_run: Callable[[int], int]) -> None:
+def test_a_version_change_is_reported(ctl: Any, free_run: Callable[[int], int]) -> None:
     ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)))
     version = ctl.json("status")["nodes"][0]["server"]
     ctl("stop")

@@ -20,9 +20,7 @@ def files(certificates: Path) -> Callable[[str, str], tuple[str, ...]]:
     return options
 
 
-def test_a_cluster_that_nobody_reaches_in_the_clear(
-    ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path
-) -> None:
+def test_a_tls_only_cluster(ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path) -> None:
     """It is made, grown and changed over TLS; the local record knows how, and others must say it."""
     base = free_run(3)
     size = ("--nodes", "2", "--replicas", "0", "--base-port", str(base))
@@ -77,7 +75,7 @@ def _with_mistakes(ctl: Any, files: Any, elsewhere: tuple[str, str], certificate
     assert "cluster warning" in ctl("status", *elsewhere, **environment)
 
 
-def test_options_that_do_not_go_together(ctl: Any, certificates: Path) -> None:
+def test_conflicting_tls_options_are_rejected(ctl: Any, certificates: Path) -> None:
     node = ("--addr", "127.0.0.1:1", "--tls")
     own = str(certificates / "node.crt")
     assert "--cert and --key must be given together" in ctl("status", *node, "--cert", own, status=2)

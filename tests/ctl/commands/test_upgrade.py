@@ -104,7 +104,7 @@ def tripping(tmp_path: Path, redis_server_path: str) -> Callable[..., str]:
     return write
 
 
-def test_one_that_nobody_hears_is_put_back_and_the_upgrade_never_was(
+def test_a_node_unheard_on_the_bus_is_reverted_and_the_upgrade_cancelled(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, tripping: Callable[..., str]
 ) -> None:
     """It follows its primary, and calls itself connected."""
@@ -119,7 +119,7 @@ def test_one_that_nobody_hears_is_put_back_and_the_upgrade_never_was(
     assert servers(ctl) == {"shoal": 6}
 
 
-def test_one_that_fails_half_way_leaves_a_way_on_and_a_way_back(
+def test_an_upgrade_that_fails_halfway_can_be_resumed_or_rolled_back(
     ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str]
 ) -> None:
     port = free_run(6)
@@ -152,7 +152,7 @@ def test_another_node_that_dies_is_named_and_the_new_version_is_not_blamed(
     assert "already, and will be restarted anyway" in ctl("upgrade", "--server", "shoal", "--dry-run")
 
 
-def test_what_the_other_cannot_read_is_named_before_anything_begins(
+def test_data_that_the_new_server_cannot_read_is_reported_up_front(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
     port = free_run(6)
@@ -167,9 +167,7 @@ def test_what_the_other_cannot_read_is_named_before_anything_begins(
 
 
 @pytest.mark.needs("valkey-9/valkey-server")
-def test_a_node_alone_reads_its_own_files_and_with_a_replica_the_replica_copies(
-    ctl: Any, free_run: Callable[[int], int]
-) -> None:
+def test_a_lone_node_loads_its_files_and_a_replica_resyncs(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Shoal sends hashes whose fields expire as the replica reads them, and writes them as Redis does."""
     port, valkey = free_run(2), program("valkey-9/valkey-server")
     ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
@@ -201,7 +199,7 @@ def test_a_ctl_that_is_killed_with_a_node_down(
     assert len(done["upgraded"]) >= 2
 
 
-def test_ctrl_c_waits_for_the_node_whose_turn_it_is(
+def test_ctrl_c_waits_for_the_node_being_restarted(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
     port = free_run(6)
@@ -248,7 +246,7 @@ def test_from_valkey_9_by_way_of_shoal_to_redis_8_and_back(ctl: Any, free_run: C
 
 
 @pytest.mark.needs("redis-8/redis-server", "valkey-9/valkey-server")
-def test_redis_8_and_valkey_never_meet(ctl: Any, free_run: Callable[[int], int]) -> None:
+def test_redis_8_and_valkey_are_never_mixed(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Valkey takes a secret of Redis 8 for an address, and sends clients there."""
     port = free_run(3)
     ctl("create", "--base-port", str(port), "--nodes", "3", "--server", program("valkey-9/valkey-server"))
@@ -257,13 +255,13 @@ def test_redis_8_and_valkey_never_meet(ctl: Any, free_run: Callable[[int], int])
     assert "`ctl cluster upgrade --server shoal`" in said
 
 
-def test_nodes_of_others_need_a_command(ctl: Any) -> None:
+def test_unmanaged_nodes_need_a_restart_command(ctl: Any) -> None:
     said = ctl("upgrade", "--addr", "127.0.0.1:1", "--yes", status=2)
     assert "--restart-command" in said
 
 
 @pytest.mark.parametrize("command", ["true", "exit 3"])
-def test_a_command_that_does_not_restart_ends_it(
+def test_a_command_that_does_not_restart_the_node_stops_the_upgrade(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     monkeypatch.setattr("ctl.execute.restart.READY_TIMEOUT_S", 0.3)

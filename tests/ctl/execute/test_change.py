@@ -206,7 +206,7 @@ async def test_a_resume_that_is_killed_too_is_resumed(three: Any, fuse: Fuse) ->
     await scene.verify(scene.a)
 
 
-async def test_without_a_journal_open_slots_tell_enough(three: Any, fuse: Fuse) -> None:
+async def test_open_slots_suffice_to_resume_without_a_journal(three: Any, fuse: Fuse) -> None:
     """Two slots are open, one with its keys on both sides of the move."""
     for go_on in (resume, rollback):
         scene = Scene(three)
@@ -239,7 +239,7 @@ async def _slot_of(three: Any, key: bytes) -> Any:
     return await three.call(three.addresses[0], "CLUSTER", "KEYSLOT", key)
 
 
-async def test_an_unfinished_change_comes_first(three: Any, fuse: Fuse) -> None:
+async def test_an_unfinished_change_blocks_a_new_one(three: Any, fuse: Fuse) -> None:
     scene = Scene(three)
     change = await scene.prepare()
     fuse.left = 0

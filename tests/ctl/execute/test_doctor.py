@@ -19,7 +19,7 @@ def test_a_default_user_that_is_on_and_needs_no_password_is_open(flags: list[Rep
     assert is_open([b"flags", flags, b"passwords", []], NodeFacts()) is expected
 
 
-def test_without_acl_requirepass_tells_and_without_both_nothing_does() -> None:
+def test_without_acl_requirepass_decides_and_without_both_it_is_unknown() -> None:
     assert is_open(UNKNOWN, NodeFacts(config={"requirepass": ""})) is True
     assert is_open(UNKNOWN, NodeFacts(config={"requirepass": "x"})) is False
     assert is_open(UNKNOWN, NodeFacts()) is None
@@ -32,14 +32,14 @@ def test_slow_entries_keep_the_name_and_no_argument() -> None:
     assert slow_commands([entry], None) is None
 
 
-def test_large_entries_say_which_way_they_went() -> None:
+def test_large_entries_distinguish_request_from_reply() -> None:
     entry: list[Reply] = [7, 100, 2_000_000, [b"get", b"k"], b"127.0.0.1:1", b""]
     assert large_commands([entry], 130_000) == (LargeCommand("GET", 2_000_000, False, 30),)
     assert large_commands([entry], 130_000, are_replies=True)[0].is_reply
     assert large_commands(UNKNOWN, 130_000) == ()
 
 
-def test_the_rate_is_what_the_offset_grew_by() -> None:
+def test_the_write_rate_is_the_growth_of_the_offset() -> None:
     before, after = b"role:master\r\nmaster_repl_offset:100\r\n", b"master_repl_offset:300\r\n"
     assert written_bytes_per_s(before, after, 2.0) == 100
     assert written_bytes_per_s(after, before, 2.0) == 0

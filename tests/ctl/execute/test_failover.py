@@ -71,7 +71,7 @@ async def command(planned: Failover, fleet: Any) -> None:
     await failover._command(planned, fleet, planned.replica.address)
 
 
-async def test_a_bus_link_that_is_made_anew_is_waited_for(planned: Failover, autojump_clock: object) -> None:
+async def test_failover_waits_for_a_bus_link_to_reconnect(planned: Failover, autojump_clock: object) -> None:
     """Soon after another fail-over a replica has no link to its new primary for a moment."""
     fleet = Replica(NO_LINK, NO_LINK, None)
     await command(planned, fleet)
@@ -84,7 +84,9 @@ async def test_a_replica_that_loads_is_waited_for(planned: Failover, autojump_cl
     assert len(fleet.asked) == 4
 
 
-async def test_a_primary_that_stays_away_is_told(planned: Failover, autojump_clock: object) -> None:
+async def test_a_primary_that_stays_unreachable_is_reported(
+    planned: Failover, autojump_clock: object
+) -> None:
     fleet = Replica(NO_LINK)
     began = trio.current_time()
     with pytest.raises(CtlError, match=r"10\.0\.0\.4:7003 refused CLUSTER FAILOVER: ERR Master is down"):
@@ -92,13 +94,13 @@ async def test_a_primary_that_stays_away_is_told(planned: Failover, autojump_clo
     assert trio.current_time() - began == pytest.approx(failover.INTRODUCE_S, abs=0.1)
 
 
-async def test_another_refusal_is_told_at_once(planned: Failover) -> None:
+async def test_other_refusals_are_reported_immediately(planned: Failover) -> None:
     fleet = Replica(ReplyError("ERR I'm a replica but my master is unknown to me"))
     with pytest.raises(CtlError, match="unknown to me"):
         await command(planned, fleet)
     assert len(fleet.asked) == 1
 
 
-async def test_a_replica_that_is_gone_is_told_at_once(planned: Failover) -> None:
+async def test_a_missing_replica_is_reported_immediately(planned: Failover) -> None:
     with pytest.raises(UnreachableError, match="closed the connection"):
         await command(planned, Replica(ConnectionLost("10.0.0.4:7003", "closed the connection")))

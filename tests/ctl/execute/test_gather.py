@@ -37,7 +37,7 @@ async def test_a_name_becomes_an_address(
         assert (await gather._by_ip(fleet, view)).address == Address(host, 7000)
 
 
-async def test_who_is_silent_is_not_waited_for_once_others_have_answered(three: Any) -> None:
+async def test_a_silent_node_is_not_awaited_once_others_have_answered(three: Any) -> None:
     """Its port accepts connections, as that of a stopped process does."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         silent = Address("127.0.0.1", listener.getsockname()[1])
@@ -59,7 +59,7 @@ async def test_who_is_silent_is_not_waited_for_once_others_have_answered(three: 
     ],
 )
 @pytest.mark.parametrize("seeds", [[0], [0, 1], [0, 1, 2]])
-async def test_a_node_that_the_others_miss_too_is_given_up_sooner(
+async def test_a_node_unreachable_for_its_peers_times_out_sooner(
     clusters: Any,
     monkeypatch: pytest.MonkeyPatch,
     autojump_clock: object,
@@ -83,7 +83,7 @@ async def test_a_node_that_the_others_miss_too_is_given_up_sooner(
     assert snapshot.unreachable == {views[2].address: f"no answer within {waited_s:g} s"}
 
 
-async def test_who_turns_connections_away_is_named_with_the_reason(free_port: Any) -> None:
+async def test_a_node_that_rejects_connections_is_reported_with_the_reason(free_port: Any) -> None:
     gone = Address("127.0.0.1", free_port())
     async with Fleet(Credentials()) as fleet:
         snapshot = await gather.gather_only(fleet, [gone])

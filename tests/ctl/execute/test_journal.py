@@ -22,7 +22,7 @@ def change(clusters: Any) -> Change:
     return Change("reshard", "move", roster, (Move(a, b, SlotSet([1])), Move(a, b, SlotSet([2]))))
 
 
-def test_it_tells_what_had_begun_and_what_was_done(tmp_path: Path, change: Change) -> None:
+def test_the_journal_records_started_and_finished_steps(tmp_path: Path, change: Change) -> None:
     journal = Journal.create(tmp_path / "state", change)
     journal.begin(0)
     journal.slots(0, [1])
@@ -36,7 +36,7 @@ def test_it_tells_what_had_begun_and_what_was_done(tmp_path: Path, change: Chang
     assert stat.S_IMODE(journal.path.stat().st_mode) == 0o600
 
 
-def test_it_goes_on_where_it_was_and_forgets_a_line_that_was_cut_off(tmp_path: Path, change: Change) -> None:
+def test_a_reopened_journal_drops_a_truncated_line(tmp_path: Path, change: Change) -> None:
     journal = Journal.create(tmp_path, change)
     journal.begin(0)
     journal.close()
@@ -71,14 +71,14 @@ def test_a_kill_before_the_plan_was_on_disk_left_nothing_to_do(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("text", ["{}\n", "[]\n", "x\n", '{"kind":"plan","format":1,"plan":{}}\n'])
-def test_a_damaged_one_is_named(tmp_path: Path, text: str) -> None:
+def test_a_damaged_journal_is_reported(tmp_path: Path, text: str) -> None:
     path = tmp_path / "x.journal"
     path.write_text(text)
     with pytest.raises(CtlError, match=r"x\.journal is damaged"):
         read(path)
 
 
-def test_journals_of_other_clusters_are_passed_over(tmp_path: Path, change: Change, clusters: Any) -> None:
+def test_journals_of_other_clusters_are_ignored(tmp_path: Path, change: Change, clusters: Any) -> None:
     Journal.create(tmp_path, change).close()
     assert len(unfinished([tmp_path, tmp_path / "none"], clusters.build(*clusters.three_shards()))) == 1
     assert unfinished([tmp_path], clusters.build(clusters.node("q", slots="0-16383"))) == []

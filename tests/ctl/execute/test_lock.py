@@ -29,14 +29,14 @@ def taking(three: Any, verb: str = "reshard", **options: Any) -> Any:
     return locked(Credentials(), tuple(three.addresses), verb, lease_s=LEASE_S, **options)
 
 
-async def test_it_is_there_while_the_block_runs_and_gone_after_it(three: Any) -> None:
+async def test_the_lock_is_held_only_during_the_block(three: Any) -> None:
     async with taking(three) as lock:
         lock.check()
         assert json.loads(await holder_of(three))["verb"] == "reshard"
     assert await holder_of(three) is None
 
 
-async def test_a_second_ctl_is_told_who_is_at_work(three: Any) -> None:
+async def test_a_second_ctl_reports_the_lock_holder(three: Any) -> None:
     async with taking(three):
         with pytest.raises(BaseExceptionGroup) as caught:
             async with taking(three, "rebalance"):
@@ -83,7 +83,7 @@ async def test_it_waits_while_the_cluster_is_down_for_a_moment(three: Any) -> No
     assert "the cluster refuses writes: CLUSTERDOWN" in waited[0]
 
 
-async def test_who_lost_the_lock_may_not_go_on(three: Any) -> None:
+async def test_a_holder_that_lost_the_lock_must_stop(three: Any) -> None:
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
     async with taking(three) as lock:
         await three.call(node, "SET", KEY, Owner.me("rebalance").value())
@@ -109,7 +109,7 @@ async def test_a_key_of_the_user_under_that_name_is_left_alone(three: Any, args:
     await three.call(node, "DEL", KEY)
 
 
-async def test_a_holder_that_held_itself_up_takes_it_again(three: Any) -> None:
+async def test_a_stalled_holder_regains_the_lock(three: Any) -> None:
     async with taking(three) as lock:
         await three.call((await _keeper(three)), "DEL", KEY)
         await wait_until_async(lambda: lock.lost, "it is found to be gone")

@@ -27,7 +27,7 @@ def node(start_redis: Callable[..., Any]) -> Address:
     return Address(server.host, server.port)
 
 
-async def test_stages_are_told_and_run_in_order(node: Address) -> None:
+async def test_stages_are_reported_and_run_in_order(node: Address) -> None:
     events: list[Event] = []
     plan = Plan(
         "test",
@@ -60,7 +60,7 @@ async def test_a_refusal_stops_the_plan_and_names_node_and_command(node: Address
     assert caught.value.stage == "try"
 
 
-async def test_a_refusal_to_retry_is_retried_until_the_time_is_over(node: Address) -> None:
+async def test_a_retryable_error_is_retried_until_the_timeout(node: Address) -> None:
     command = Send(node, ("CLUSTER", "REPLICATE", "0" * 40), retry_on="ERR Unknown node")
     events: list[Event] = []
     async with Fleet(Credentials()) as fleet:
@@ -102,7 +102,7 @@ async def test_a_node_that_loads_for_ever_is_named(autojump_clock: object) -> No
         await run(plan_of(Send(Address("10.0.0.1", 7000), ("PING",))), fleet, lambda _: None, timeout_s=10)
 
 
-async def test_what_is_awaited_is_looked_at_until_it_is_there(node: Address) -> None:
+async def test_an_awaited_condition_is_polled_until_it_holds(node: Address) -> None:
     looks: list[int] = []
 
     def unmet(snapshot: object) -> str | None:
@@ -147,7 +147,7 @@ async def test_a_sentinel_that_is_taken_for_a_node() -> None:
     assert "`ctl sentinel`" in error.hint
 
 
-async def test_a_broken_connection_is_made_anew(node: Address) -> None:
+async def test_a_broken_connection_is_reopened(node: Address) -> None:
     async with Fleet(Credentials()) as fleet:
         await (await fleet.client(node)).aclose()
         assert (await gather_only(fleet, [node])).views

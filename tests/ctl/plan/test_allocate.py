@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from ctl.plan.allocate import even_ranges
 
 
-def test_three_primaries_get_the_ranges_of_every_tutorial() -> None:
+def test_three_primaries_get_the_standard_ranges() -> None:
     assert even_ranges(3) == [(0, 5460), (5461, 10922), (10923, 16383)]
 
 
@@ -28,6 +28,6 @@ def test_ranges_follow_each_other_cover_all_and_differ_by_one(count: int) -> Non
 
 
 @pytest.mark.parametrize("count", [0, 16385])
-def test_impossible_counts_are_our_mistake(count: int) -> None:
+def test_impossible_counts_are_programming_errors(count: int) -> None:
     with pytest.raises(AssertionError):
         even_ranges(count)

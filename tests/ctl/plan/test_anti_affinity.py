@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from ctl.plan.anti_affinity import assign_replicas, cost, deal
 
 
-def test_nodes_are_dealt_from_the_hosts_in_turn() -> None:
+def test_nodes_are_picked_round_robin_by_host() -> None:
     assert deal([1, 2, 3, 4, 5], ["a", "a", "b", "b", "b"]) == [3, 1, 4, 2, 5]
 
 

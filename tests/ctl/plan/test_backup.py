@@ -61,7 +61,7 @@ def refusal(call: Callable[[], object]) -> str:
     return caught.value.text
 
 
-def test_primaries_give_their_shards_or_the_most_advanced_replica_does(clusters: Any) -> None:
+def test_the_source_is_the_primary_or_its_most_advanced_replica(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs.insert(1, clusters.node("x2", "10.0.0.9", primary="a", info={"slave_repl_offset": "99"}))
     snapshot = clusters.build(*specs)
@@ -73,7 +73,7 @@ def test_primaries_give_their_shards_or_the_most_advanced_replica_does(clusters:
     ]
 
 
-def test_what_cannot_be_whole_is_refused(clusters: Any) -> None:
+def test_a_backup_that_would_be_incomplete_is_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].answers = False
     assert "does not answer" in refusal(lambda: choose_sources(clusters.build(*specs), replicas=False))
@@ -102,7 +102,7 @@ def test_a_map_that_changed_meanwhile_is_noticed(clusters: Any) -> None:
     assert "own" in str(changed(before, clusters.build(*promoted)))
 
 
-def test_slots_in_words_and_as_a_table() -> None:
+def test_slots_as_text_and_as_a_table() -> None:
     slots = slots_of("0-3,7,100-101")
     assert slots_text(slots) == "0-3,7,100-101"
     assert [slot for slot, there in enumerate(slot_table(slots)) if there] == [0, 1, 2, 3, 7, 100, 101]
@@ -123,13 +123,13 @@ def test_a_manifest_is_read_back_as_it_was_written() -> None:
         ({"notes": []}, "was changed"),
     ],
 )
-def test_a_manifest_that_is_new_changed_or_none_is_refused(changes: dict[str, Any], said: str) -> None:
+def test_a_newer_modified_or_missing_manifest_is_rejected(changes: dict[str, Any], said: str) -> None:
     text = json.dumps({**to_json(manifest()), **changes})
     assert said in refusal(lambda: from_json(text))
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"kind": "shoal-backup", "format": 1}'])
-def test_what_is_no_manifest_is_refused(text: str) -> None:
+def test_a_malformed_manifest_is_rejected(text: str) -> None:
     assert refusal(lambda: from_json(text))
 
 
@@ -138,7 +138,7 @@ def test_a_file_outside_of_the_directory_is_refused() -> None:
     assert "passwd" in refusal(lambda: from_json(text))
 
 
-def test_a_cluster_that_is_not_empty_is_refused_unless_it_is_said_whose_value_survives(clusters: Any) -> None:
+def test_a_nonempty_cluster_needs_a_conflict_policy(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[0].info["db0"] = "keys=5,expires=0,avg_ttl=0"
     snapshot = clusters.build(*specs)
@@ -162,7 +162,7 @@ def test_other_databases_are_refused(clusters: Any) -> None:
     assert "database 3, and the cluster has 3" in said
 
 
-def test_a_cluster_that_is_not_well_is_refused(clusters: Any) -> None:
+def test_an_unhealthy_cluster_is_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[2].answers = False
     assert "does not answer" in refusal(

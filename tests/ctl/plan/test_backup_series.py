@@ -35,7 +35,7 @@ def kept(series: list[Taken], keep: Keep) -> list[int]:
     return [each.manifest.number for each in series if each.name not in gone]
 
 
-def test_the_last_ones_stay() -> None:
+def test_the_most_recent_backups_are_kept() -> None:
     assert kept(daily(10), Keep(last=3)) == [10, 9, 8]
     assert [each.manifest.number for each in outdated(daily(5), Keep(last=2))] == [1, 2, 3]
 
@@ -58,7 +58,7 @@ def test_days_without_a_backup_do_not_count() -> None:
     assert kept(series, Keep(daily=3)) == [4, 3, 2]
 
 
-def test_the_latest_tested_one_stays_and_failed_ones_take_no_place() -> None:
+def test_the_latest_tested_backup_is_kept_and_failed_ones_do_not_count() -> None:
     series = daily(6)
     series[4] = taken(2, START, tested_at="then")
     series[1] = taken(5, START, failure="a checksum")
@@ -75,7 +75,7 @@ def test_a_clock_that_jumped_back_makes_no_new_backup_old() -> None:
     assert latest_good(series) == series[0]
 
 
-def test_names_are_times_and_never_there_already() -> None:
+def test_names_are_unique_timestamps() -> None:
     at_ms = round(START.timestamp() * 1000)
     assert name_at(at_ms, []) == "2026-01-01T030000Z"
     assert name_at(at_ms, ["2026-01-01T030000Z", "2026-01-01T030000Z-2"]) == "2026-01-01T030000Z-3"

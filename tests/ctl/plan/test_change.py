@@ -72,7 +72,7 @@ def test_a_plan_that_was_changed_or_is_of_another_version_is_refused(
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", "3", '{"format": 1}'])
-def test_what_is_no_plan(text: str) -> None:
+def test_a_malformed_plan_is_rejected(text: str) -> None:
     with pytest.raises(PlanError):
         parse(text)
 
@@ -108,7 +108,7 @@ def test_a_shard_is_a_primary_and_its_replicas(clusters: Any) -> None:
     assert roster.shard_of(clusters.node_id("a")) == roster.shard_of(clusters.node_id("x")) == shard
 
 
-def test_what_undoes_what() -> None:
+def test_each_step_has_its_inverse() -> None:
     start, equip, trial, restart, join, move, attach, leave, stop, configure = STEPS
     assert undo_of(equip) == equip
     assert undo_of(trial) is None
@@ -126,7 +126,7 @@ def test_what_undoes_what() -> None:
             undo_of(step)
 
 
-def test_costs_are_unknown_when_one_is() -> None:
+def test_one_unknown_cost_makes_the_total_unknown() -> None:
     moves = (Move("a", "b", SlotSet([1]), 5, 100), Move("a", "c", SlotSet([2]), 7, None))
     change = Change("reshard", "", Roster(()), moves)
     assert (change.slot_count, change.keys, change.size_bytes) == (2, 12, None)

@@ -152,7 +152,7 @@ def test_many_ranges_are_shortened(clusters: Any) -> None:
     assert shortened(clusters.slots("1 3 5 7 9"), limit=2) == "1 3 and 3 more ranges"
 
 
-def test_the_word_for_a_cluster_follows_the_gravest_finding(clusters: Any) -> None:
+def test_the_cluster_condition_follows_the_most_severe_finding(clusters: Any) -> None:
     specs = clusters.three_shards()
     assert condition(clusters.build(*specs)) == "ok"
     assert condition(clusters.build(*specs, edit={("a", "b"): {"flags": {"fail?"}}})) == "warning"
@@ -163,7 +163,7 @@ def test_the_word_for_a_cluster_follows_the_gravest_finding(clusters: Any) -> No
     assert condition(clusters.build(*specs, edit=dead)) == "fail"
 
 
-def test_slots_that_move_are_no_trouble_but_a_change_that_was_stopped_is(clusters: Any) -> None:
+def test_moving_slots_are_healthy_but_a_stopped_change_is_not(clusters: Any) -> None:
     """While a change goes on, nodes disagree for a moment about each of its slots."""
     specs = clusters.three_shards()
     a, b = clusters.node_id("a"), clusters.node_id("b")

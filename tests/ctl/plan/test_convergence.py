@@ -10,7 +10,7 @@ from ctl.plan.convergence import unmet_condition
 from ctl.plan.steps import PlanError
 
 
-def test_a_cluster_of_exactly_these_nodes_that_is_well(clusters: Any) -> None:
+def test_a_healthy_cluster_of_exactly_these_nodes_has_converged(clusters: Any) -> None:
     assert unmet_condition(clusters.build(*clusters.three_shards())) is None
 
 

@@ -36,12 +36,12 @@ def test_replicas_stand_on_other_hosts_than_their_primaries(clusters: Any) -> No
         assert shard.primary.address.host not in {r.address.host for r in shard.replicas}
 
 
-def test_nodes_that_are_over_become_further_replicas(clusters: Any) -> None:
+def test_extra_nodes_become_additional_replicas(clusters: Any) -> None:
     layout = plan_layout(empty_nodes(clusters, *["h"] * 7), 1)
     assert sorted(len(shard.replicas) for shard in layout.shards) == [1, 1, 2]
 
 
-def test_a_compromise_is_noted(clusters: Any) -> None:
+def test_a_placement_compromise_is_reported(clusters: Any) -> None:
     layout = plan_layout(empty_nodes(clusters, "h1", "h1", "h1", "h2"), 1)
     assert any("same host" in note for note in layout.notes)
     assert any("Fewer than three" in note for note in layout.notes)

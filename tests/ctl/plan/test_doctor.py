@@ -31,7 +31,7 @@ def found(clusters: Any) -> Found:
     return find
 
 
-def test_what_nodes_do_not_tell_is_no_finding(found: Found) -> None:
+def test_unreported_values_give_no_findings(found: Found) -> None:
     assert found() == {}
 
 
@@ -76,7 +76,7 @@ def test_a_cluster_that_is_fit_has_no_finding_and_normal_clients_may_be_without_
         ("full-coverage", "info", {}, {"cluster-require-full-coverage": "yes"}),
     ],
 )
-def test_a_setting_by_itself(
+def test_findings_for_single_settings(
     found: Found, clusters: Any, code: str, severity: str, info: dict[str, str], config: dict[str, str]
 ) -> None:
     findings = found(info, config)
@@ -108,7 +108,9 @@ def test_one_kind_of_persistence_is_enough(found: Found) -> None:
         (None, "no", "10.0.0.1", None),
     ],
 )
-def test_who_gets_in(found: Found, is_open: bool | None, protected: str, bind: str, code: str | None) -> None:
+def test_authentication_findings(
+    found: Found, is_open: bool | None, protected: str, bind: str, code: str | None
+) -> None:
     config = {"protected-mode": protected, "bind": bind}
     assert list(found(config=config, open_default_user=is_open)) == ([code] if code else [])
 
@@ -128,7 +130,7 @@ def test_versions_are_counted_by_server(clusters: Any) -> None:
     assert finding.text == "nodes run redis 7.0.15: 5; valkey 9.0.0: 1"
 
 
-def test_replicas_and_nodes_are_looked_at_as_check_does_gravest_first(clusters: Any) -> None:
+def test_findings_from_check_are_included_most_severe_first(clusters: Any) -> None:
     specs = clusters.three_shards()[:5]
     specs[0].info = {"rdb_last_bgsave_status": "err"}
     specs[4].answers = False
@@ -136,7 +138,7 @@ def test_replicas_and_nodes_are_looked_at_as_check_does_gravest_first(clusters: 
     assert [each.code for each in found] == ["unreachable", "bgsave-failed", "no-replica", "no-replica"]
 
 
-def test_what_holds_everywhere_is_told_once(clusters: Any) -> None:
+def test_a_finding_common_to_all_nodes_is_reported_once(clusters: Any) -> None:
     specs = clusters.three_shards()
     for spec in specs:
         spec.info = {"maxmemory": "0"}

@@ -77,11 +77,13 @@ def test_fragmentation_counts_where_it_is_more_than_the_program_itself(
         ({"connected_clients": "80", "maxclients": "100"}, None),
     ],
 )
-def test_a_counter_by_itself(clusters: Any, info: dict[str, str], expected: tuple[str, str] | None) -> None:
+def test_findings_for_single_counters(
+    clusters: Any, info: dict[str, str], expected: tuple[str, str] | None
+) -> None:
     assert findings_of(clusters, info) == ([expected] if expected else [])
 
 
-def test_a_backlog_is_held_against_the_writes_of_now(clusters: Any) -> None:
+def test_the_backlog_is_compared_with_the_current_write_rate(clusters: Any) -> None:
     info = {"repl_backlog_size": str(MIB)}
     assert findings_of(clusters, info, written_bytes_per_s=MIB / 60) == []
     (found,) = look(clusters, info, written_bytes_per_s=MIB / 10)
@@ -89,7 +91,7 @@ def test_a_backlog_is_held_against_the_writes_of_now(clusters: Any) -> None:
     assert "10.0.0.1:7000 (1.0 MiB at 102 KiB/s: 10 s)" in found.text
 
 
-def test_slow_commands_of_the_last_hour_are_told_by_the_slowest(clusters: Any) -> None:
+def test_recent_slow_commands_are_reported_by_the_slowest(clusters: Any) -> None:
     old, quick, slow = (SlowCommand("KEYS", *took) for took in ((900_000, 3601), (20_000, 5), (100_000, 5)))
     assert findings_of(clusters, slow=(old,)) == []
     assert findings_of(clusters, slow=(old, quick)) == [("slow-commands", "info")]
@@ -98,7 +100,7 @@ def test_slow_commands_of_the_last_hour_are_told_by_the_slowest(clusters: Any) -
     assert "2 slow commands in the last hour (KEYS); the slowest, KEYS, took 100 ms" in found.text
 
 
-def test_large_commands_of_the_last_hour_are_told_by_the_largest(clusters: Any) -> None:
+def test_recent_large_commands_are_reported_by_the_largest(clusters: Any) -> None:
     old, request = LargeCommand("SET", 9 * MIB, False, 3601), LargeCommand("SET", 2 * MIB, False, 5)
     reply = LargeCommand("GET", 3 * MIB, True, 5)
     assert findings_of(clusters, large=(old,)) == []
@@ -134,5 +136,5 @@ def test_hot_keys_are_those_of_a_high_counter(clusters: Any) -> None:
     ("byte_count", "text"),
     [(0, "0 bytes"), (1023, "1023 bytes"), (1024, "1.0 KiB"), (5 * MIB, "5.0 MiB"), (3 << 40, "3072 GiB")],
 )
-def test_sizes_are_told_in_the_unit_that_fits(byte_count: int, text: str) -> None:
+def test_sizes_are_shown_in_a_suitable_unit(byte_count: int, text: str) -> None:
     assert size(byte_count) == text

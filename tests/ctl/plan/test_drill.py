@@ -61,7 +61,7 @@ def test_sides_of_a_partition(
         (["7000,7001,7002,7003,7004,7005"], "at least two sides"),
     ],
 )
-def test_sides_that_make_no_sense(clusters: Any, sides: list[str], error: str) -> None:
+def test_invalid_partition_sides_are_rejected(clusters: Any, sides: list[str], error: str) -> None:
     with pytest.raises(CtlError, match=error):
         planned(clusters, "partition", sides=sides)
 
@@ -71,14 +71,14 @@ def test_a_rolling_restart_takes_replicas_first(clusters: Any) -> None:
     assert names(planned(clusters, "restart-rolling", nodes=["7001", "7004"]).victims) == [4, 1]
 
 
-def test_risks_are_told(clusters: Any) -> None:
+def test_risks_are_reported(clusters: Any) -> None:
     specs = [clusters.node("a", slots="0-8191", epoch=1), clusters.node("b", slots="8192-16383", epoch=2)]
     risks = " ".join(plan_drill(clusters.build(*specs), "kill").risks)
     assert "has no replica" in risks
     assert "no majority of primaries is left" in risks
 
 
-def test_a_sick_cluster_is_not_drilled(clusters: Any) -> None:
+def test_an_unhealthy_cluster_is_not_drilled(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[4].answers = False
     with pytest.raises(PlanError, match="the cluster is not healthy"):

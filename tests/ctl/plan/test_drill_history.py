@@ -32,7 +32,7 @@ def nothing_wrong(findings: Findings) -> bool:
     return not any((findings.lost, findings.stale, findings.vanished, findings.phantoms, findings.replayed))
 
 
-def test_a_chain_of_writes_that_replaced_each_other_is_well() -> None:
+def test_an_unbroken_chain_of_overwrites_is_valid() -> None:
     findings = judged([write(1, None), write(2, 1), write(3, 2)], 3, [read(1, 16), read(3, 40)])
     assert nothing_wrong(findings)
     assert (findings.acked, findings.undecided, findings.unread) == (3, 0, 0)
@@ -56,7 +56,7 @@ def test_a_write_to_a_primary_that_was_replaced_is_lost_and_what_it_replaced_is_
     assert lost(judged(writes, 5)) == [4]
 
 
-def test_a_whole_key_that_is_gone() -> None:
+def test_a_missing_key_counts_as_lost() -> None:
     assert lost(judged([write(1, None), write(2, 1)], None)) == [1, 2]
 
 
@@ -98,7 +98,7 @@ def test_a_value_read_before_it_was_sent_is_a_phantom() -> None:
     assert [odd.found for odd in findings.phantoms] == [2]
 
 
-def test_a_value_that_came_back_is_told_and_ends_the_walk() -> None:
+def test_a_reappearing_value_is_reported_and_ends_the_traversal() -> None:
     """Done twice: 1 was replaced by 2, and 1 is again what 2 is said to have been replaced by."""
     findings = judged([write(1, 2), write(2, 1)], 2)
     assert [odd.found for odd in findings.replayed] == [2]

@@ -40,7 +40,7 @@ def test_no_write_at_all_after_the_fault() -> None:
     assert (found.longest_ms, found.begin_ms, found.end_ms) == (105, -5, 100)
 
 
-def test_a_long_time_that_is_over_before_a_short_one_that_is_not() -> None:
+def test_a_long_finished_outage_before_a_short_ongoing_one() -> None:
     found = of([-5, 60, 90], failed_ms=[95])
     assert (found.longest_ms, found.over) == (65, True)
 
@@ -50,7 +50,7 @@ def test_a_shard_without_a_write_before_the_fault_cannot_be_judged() -> None:
         of([5, 10])
 
 
-def test_the_first_write_after_a_failure_is_not_the_end_of_a_longer_time_later() -> None:
+def test_the_first_write_after_a_failure_does_not_end_a_later_outage() -> None:
     """A shard that took writes again after 30 ms, and then had to wait for 200."""
     found = of([-5, 30, 40, 240, 250], failed_ms=[10, 20, 60], end_ms=300)
     assert (found.resumed_ms, found.longest_ms, found.end_ms) == (30, 200, 240)

@@ -19,11 +19,11 @@ def passed(
     return all(each.passed for each in judge(limits, [outage], findings, ERRORS, recovered=recovered))
 
 
-def test_without_limits_losses_and_outages_are_only_told() -> None:
+def test_without_limits_losses_and_outages_are_only_reported() -> None:
     assert passed(Limits())
 
 
-def test_a_cluster_must_recover_and_invent_nothing() -> None:
+def test_a_cluster_must_recover_without_phantom_values() -> None:
     odd = Odd("k", 1, None, 5, "n")
     assert not passed(Limits(), recovered=False)
     assert not passed(Limits(), findings=Findings(phantoms=[odd]))

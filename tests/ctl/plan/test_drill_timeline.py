@@ -90,7 +90,7 @@ def test_the_first_accepted_write_and_the_longest_time_are_two_moments() -> None
     assert [(each.name, each.at_ms) for each in milestones(marks)] == [("first accepted write", 270)]
 
 
-def test_polling_tells_the_same_kinds_as_logs() -> None:
+def test_polling_yields_the_same_event_kinds_as_logs() -> None:
     kinds = {
         mark_of(Happening("suspected", "x is PFAIL", (A,)), NAMES, 1).kind,
         mark_of(Happening("failed", "x is FAIL", (A,)), NAMES, 1).kind,
@@ -101,7 +101,7 @@ def test_polling_tells_the_same_kinds_as_logs() -> None:
     assert (mark.kind, mark.node, mark.at_ms, mark.source) == ("seen", "127.0.0.1:7000", 7, "poll")
 
 
-def test_what_a_node_repeats_is_told_once() -> None:
+def test_repeated_log_events_are_reported_once() -> None:
     marks = [Mark(2, "a", "unable", "waiting"), Mark(1, "a", "unable", "waiting"), Mark(3, "b", "vote", "x")]
     assert [mark.at_ms for mark in condensed(marks)] == [1, 3]
 

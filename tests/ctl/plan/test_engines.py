@@ -18,7 +18,7 @@ from ctl.plan.steps import PlanError
         ({"redis 8.8.0", "shoal 0.1.0", ""}, False),
     ],
 )
-def test_redis_8_and_valkey_8_misunderstand_each_other(servers: set[str], clash: bool) -> None:
+def test_redis_8_and_valkey_8_are_incompatible(servers: set[str], clash: bool) -> None:
     if clash:
         with pytest.raises(PlanError, match="cannot be in one cluster") as refused:
             check_compatible(servers, "Try Shoal.")

@@ -12,7 +12,7 @@ def facts(**users: str) -> NodeFacts:
     return NodeFacts(config={"maxmemory": "9"}, functions={}, users=users)
 
 
-def test_it_gets_what_all_members_have_alike(clusters: Any) -> None:
+def test_a_joining_node_gets_what_all_members_share(clusters: Any) -> None:
     snapshot = clusters.build(*(clusters.node(name) for name in ("a", "b", "new")))
     found = plan_equipment(
         Inspection(

@@ -30,7 +30,7 @@ def evidence(explanation: Explanation, start: str) -> tuple[str, ...]:
         (b"}{x}", "The key }{x} has the hash tag x, and only that is hashed."),
     ],
 )
-def test_what_of_a_key_is_hashed(clusters: Any, key: bytes, said: str) -> None:
+def test_the_hashed_part_of_a_key(clusters: Any, key: bytes, said: str) -> None:
     explanation = explain_key(Inspection(clusters.build(*clusters.three_shards())), key, {}, [])
     assert texts(explanation)[:2] == [said, f"It hashes to slot {key_slot(key)}."]
 
@@ -68,7 +68,7 @@ def test_an_owner_out_of_service(clusters: Any) -> None:
     assert evidence(explanation, "Its owner is down.")[0] == "connection refused"
 
 
-def test_an_open_slot_tells_where_its_keys_are(clusters: Any) -> None:
+def test_an_open_slot_reports_where_its_keys_are(clusters: Any) -> None:
     a, b = clusters.node_id("a"), clusters.node_id("b")
     edit = {("a", "a"): {"migrating": {7: b}}, ("b", "b"): {"importing": {7: a}}}
     inspection = Inspection(clusters.build(*clusters.three_shards(), edit=edit))
@@ -80,7 +80,7 @@ def test_an_open_slot_tells_where_its_keys_are(clusters: Any) -> None:
     )
 
 
-def test_where_the_key_is_and_what(clusters: Any) -> None:
+def test_key_location_and_type(clusters: Any) -> None:
     inspection = Inspection(clusters.build(*clusters.three_shards()))
     copies = [
         KeyCopy(clusters.node_id("c"), "string", "embstr", 1500, 72),
@@ -96,7 +96,7 @@ def test_where_the_key_is_and_what(clusters: Any) -> None:
     assert (explanation.facts["type"], explanation.facts["slot"]) == ("string", 12182)
 
 
-def test_a_key_that_is_nowhere_and_one_that_nobody_tells_of(clusters: Any) -> None:
+def test_a_missing_key_and_a_key_without_replies(clusters: Any) -> None:
     inspection = Inspection(clusters.build(*clusters.three_shards()))
     owner = clusters.node_id("c")
     assert texts(explain_key(inspection, b"foo", {}, [KeyCopy(owner)]))[-1] == "The key does not exist."

@@ -43,7 +43,7 @@ def failed_a(clusters: Any) -> tuple[Any, Any]:
     return specs, {(viewer, "a"): {"flags": {"fail"}, "link_up": False} for viewer in "bcxyz"}
 
 
-def test_a_primary_that_is_well_and_who_could_replace_it(clusters: Any) -> None:
+def test_a_healthy_primary_and_its_failover_candidates(clusters: Any) -> None:
     statements = about(clusters, "a", clusters.three_shards())
     assert found(statements, "10.0.0.1:7000 is a primary with 5,461 slots (0-5460)")
     assert found(statements, "No node considers it failed. 5 of 5 nodes have a link to it.")
@@ -51,7 +51,7 @@ def test_a_primary_that_is_well_and_who_could_replace_it(clusters: Any) -> None:
     assert not any(each.tone == "bad" for each in statements)
 
 
-def test_a_failed_primary_names_its_accusers_since_when_and_the_majority(clusters: Any) -> None:
+def test_a_failed_primary_shows_reporters_time_and_quorum(clusters: Any) -> None:
     specs, edit = failed_a(clusters)
     edit["b", "a"] |= {"pong_received_ms": 90_000, "ping_sent_ms": 91_000}
     facts = {"b": NodeFacts(now_ms=100_000)}
@@ -79,7 +79,7 @@ def test_a_replica_that_could_be_elected(clusters: Any) -> None:
     assert "8 s (4 × node timeout)" in statement.evidence[-2]
 
 
-def test_a_replica_told_never_to(clusters: Any) -> None:
+def test_a_replica_configured_not_to_fail_over(clusters: Any) -> None:
     specs, edit = failed_a(clusters)
     facts = {"x": NodeFacts(config={**TIMING, "cluster-replica-no-failover": "yes"})}
     statement = found(about(clusters, "a", specs, edit, facts), "10.0.0.4:7003 is not elected")
@@ -131,7 +131,7 @@ def test_a_replica_that_does_not_see_the_failure(clusters: Any) -> None:
     assert statement.text.endswith("it does not see 10.0.0.1:7000 as FAIL.")
 
 
-def test_a_primary_without_heirs(clusters: Any) -> None:
+def test_a_primary_without_failover_candidates(clusters: Any) -> None:
     specs, edit = failed_a(clusters)
     del specs[3]
     assert found(about(clusters, "a", specs, edit), "No node takes over: it has no replica.")

@@ -32,7 +32,7 @@ def test_for_a_primary_its_most_advanced_replica_is_chosen(clusters: Any) -> Non
     assert plan_failover(clusters.build(*specs), "7000", "graceful").replica.host == "10.0.0.8"
 
 
-def test_the_command_says_the_way(clusters: Any) -> None:
+def test_the_command_reflects_the_failover_mode(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     assert plan_failover(snapshot, "7003", "force").command == ("CLUSTER", "FAILOVER", "FORCE")
     assert plan_failover(snapshot, "7003", "takeover").command == ("CLUSTER", "FAILOVER", "TAKEOVER")
@@ -85,7 +85,7 @@ def test_what_cannot_be_promoted(clusters: Any) -> None:
         plan_failover(snapshot, "7001", "force")
 
 
-def test_voters_that_do_not_know_the_replica_are_told(clusters: Any) -> None:
+def test_voters_that_do_not_know_the_replica_are_reported(clusters: Any) -> None:
     specs = clusters.three_shards()
     planned = plan_failover(clusters.build(*specs), "7003", "graceful")
     assert uninformed(planned, clusters.build(*specs)) == []
@@ -100,7 +100,7 @@ def test_a_graceful_failover_waits_for_the_bus_link_to_the_primary(clusters: Any
     assert unlinked(plan_failover(snapshot, "7003", "force"), snapshot) is None
 
 
-def test_settled_when_every_view_has_the_replica_with_the_slots(clusters: Any) -> None:
+def test_converged_when_every_view_has_the_replica_with_the_slots(clusters: Any) -> None:
     before = clusters.three_shards()
     planned = plan_failover(clusters.build(*before), "7003", "graceful")
     assert (

@@ -23,7 +23,7 @@ def test_calls_of_clients_are_added_up_by_bucket() -> None:
     assert parse_times(reported) == {1: 5, 4: 5}
 
 
-def test_a_node_that_keeps_no_count_tells_nothing() -> None:
+def test_a_node_without_counters_reports_nothing() -> None:
     assert parse_times([]) is None
     assert parse_times(ValueError("ERR unknown command")) is None
 
@@ -44,7 +44,7 @@ def sample(clusters: Any, second: float, times: dict[int, int] | None, **info: i
     return Sample(second, second, clusters.build(node), times=reported)
 
 
-def test_figures_are_of_the_time_between_two_looks(clusters: Any) -> None:
+def test_figures_cover_the_interval_between_two_samples(clusters: Any) -> None:
     before = sample(
         clusters, 10, {4: 100}, used_memory=7, keyspace_hits=10, keyspace_misses=1, evicted_keys=3
     )
@@ -67,7 +67,7 @@ def test_figures_are_of_the_time_between_two_looks(clusters: Any) -> None:
     assert figures(None, now, member) == Figures(memory_bytes=9, memory_max_bytes=20)
 
 
-def test_without_a_count_by_name_all_commands_are_told(clusters: Any) -> None:
+def test_without_per_command_counts_the_total_is_reported(clusters: Any) -> None:
     before = sample(clusters, 10, None, total_commands_processed=100)
     now = sample(clusters, 12, None, total_commands_processed=150)
     found = figures(before, now, now.snapshot.members[0])

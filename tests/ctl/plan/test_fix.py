@@ -70,7 +70,7 @@ def test_an_open_slot_goes_forward_where_something_has_moved_and_back_where_noth
     assert diagnosis.left == ()
 
 
-def test_a_slot_that_two_import_goes_back_to_its_owner(clusters: Any) -> None:
+def test_a_slot_imported_by_two_nodes_goes_back_to_its_owner(clusters: Any) -> None:
     a = clusters.node_id("a")
     edit = {("b", "b"): {"importing": {7: a}}, ("c", "c"): {"importing": {7: a}}}
     snapshot = clusters.build(*clusters.three_shards(), edit=edit)
@@ -113,7 +113,7 @@ def collision(clusters: Any, slot: int, *digests: str | None) -> Collision:
     return Collision(slot, b"k", tuple(copies))
 
 
-def test_a_key_with_two_values_keeps_its_slot_open_until_somebody_says_which(clusters: Any) -> None:
+def test_a_key_with_two_values_keeps_its_slot_open_until_one_is_chosen(clusters: Any) -> None:
     snapshot = opened(clusters, source=True, target=True)
     two = collision(clusters, 7, "1", "2")
     diagnosis = diagnose(clusters, snapshot, two, a={7: 1}, b={7: 1})
@@ -128,7 +128,7 @@ def test_a_key_with_two_values_keeps_its_slot_open_until_somebody_says_which(clu
     )
 
 
-def test_the_same_value_twice_is_no_question(clusters: Any) -> None:
+def test_identical_copies_are_not_a_conflict(clusters: Any) -> None:
     snapshot = opened(clusters, source=True, target=True)
     diagnosis = diagnose(clusters, snapshot, collision(clusters, 7, "1", "1"), a={7: 1}, b={7: 1})
     assert settled(diagnosis) == [("b", "7", 1)]
@@ -197,7 +197,7 @@ def test_a_slot_that_two_claim_goes_to_the_larger_epoch_only_if_the_other_has_no
     assert "the loser may delete its own" in diagnosis.left[0].text
 
 
-def test_strangers_are_introduced_once(clusters: Any) -> None:
+def test_unacquainted_nodes_are_introduced_once(clusters: Any) -> None:
     specs = clusters.three_shards()
     complete, without_z = clusters.build(*specs), clusters.build(*specs[:5])
     alone = clusters.build(*specs[:1], specs[5])
@@ -232,7 +232,7 @@ def test_dead_nodes_are_forgotten_only_where_named(clusters: Any) -> None:
     assert owners == {"b", "c"}
 
 
-def test_who_answers_or_has_an_heir_is_not_forgotten(clusters: Any) -> None:
+def test_a_node_that_answers_or_has_a_successor_is_not_forgotten(clusters: Any) -> None:
     with pytest.raises(PlanError, match="a live node cannot be forgotten"):
         diagnose(clusters, dead_shard(clusters), wishes=Wishes(forget=("7001",)))
     specs = clusters.three_shards()

@@ -51,7 +51,7 @@ def test_steps_of_an_addition(clusters: Any) -> None:
         plan_add(snapshot, Address("10.0.0.1", 7000), snapshot.views[0], None, users)
 
 
-def test_a_primary_gives_all_away_before_it_is_forgotten(clusters: Any) -> None:
+def test_a_primary_is_drained_before_it_is_forgotten(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     a = snapshot.member(clusters.node_id("a"))
     assert a is not None
@@ -89,7 +89,7 @@ def test_the_only_owner_cannot_be_removed(clusters: Any) -> None:
 
 
 @given(st.lists(st.integers(0, 500), min_size=1, max_size=6), st.integers(0, 3000))
-def test_what_is_dealt_fills_the_emptiest_first(levels: list[int], count: int) -> None:
+def test_slots_go_to_the_emptiest_primary_first(levels: list[int], count: int) -> None:
     """Nobody who got something stands more than one above anybody else."""
     names = {f"n{number}": level for number, level in enumerate(levels)}
     taken = filled(names, count)

@@ -34,12 +34,12 @@ def test_links_and_answers_on_both_sides(clusters: Any, new: str) -> None:
         {"ping_sent_ms": 5},
     ],
 )
-def test_what_the_new_node_says_is_not_enough(clusters: Any, new: str, fields: Any) -> None:
+def test_the_new_nodes_view_alone_is_not_enough(clusters: Any, new: str, fields: Any) -> None:
     missing = Hearing(new).unmet(of(clusters, old_new=fields))
     assert missing == "10.0.0.1:7000 has not heard from 10.0.0.1:7002 on the bus"
 
 
-def test_nor_is_what_the_others_say(clusters: Any, new: str) -> None:
+def test_the_other_nodes_views_alone_are_not_enough(clusters: Any, new: str) -> None:
     missing = Hearing(new).unmet(of(clusters, new_other={"link_up": False}))
     assert missing == "10.0.0.1:7002 has not heard from 10.0.0.1:7001 on the bus"
 
@@ -58,5 +58,5 @@ def test_after_a_restart_an_answer_from_before_does_not_count(clusters: Any, new
     assert hearing.unmet(of(clusters, old_new=later, other_new=later)) is None
 
 
-def test_links_between_others_are_not_its_own(clusters: Any, new: str) -> None:
+def test_links_between_other_nodes_do_not_count(clusters: Any, new: str) -> None:
     assert Hearing(new).unmet(of(clusters, old_other={"link_up": False})) is None

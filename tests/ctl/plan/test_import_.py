@@ -28,7 +28,7 @@ A, B = b"a", b"b"
 SLOT_A, SLOT_B = key_slot(A), key_slot(B)
 
 
-def test_the_table_is_read_from_command() -> None:
+def test_the_key_table_is_parsed_from_the_command_reply() -> None:
     rows = [
         [b"GET", 2, [b"readonly"], 1, 1, 1, []],
         [b"sort", -2, [b"write", b"movablekeys"], 1, 1, 1],
@@ -51,7 +51,7 @@ def test_the_table_is_read_from_command() -> None:
         (b"PING", Keys(0, 0, 0, movable=False), []),
     ],
 )
-def test_keys_are_where_the_table_says(command_line: bytes, keys: Keys, indexes: list[int]) -> None:
+def test_key_positions_follow_the_table(command_line: bytes, keys: Keys, indexes: list[int]) -> None:
     assert positions(command_line.split(), keys) == indexes
 
 
@@ -80,7 +80,7 @@ def test_keys_that_the_server_named_are_found(
         (b"RESTORE-ASKING a 0 p", [1], [(SLOT_A, b"RESTORE a 0 p")]),
     ],
 )
-def test_what_is_many_commands_in_one_is_split(
+def test_multi_key_commands_are_split_by_slot(
     command_line: bytes, indexes: list[int], parts: list[tuple[int, bytes]]
 ) -> None:
     done = split(command_line.split(), indexes)
@@ -152,7 +152,7 @@ def test_commands_of_files_have_to_be_known(clusters: Any) -> None:
         planned(clusters, origin(move=1), move=one)
 
 
-def test_a_pause_that_sentinels_take_for_death_is_warned_of(clusters: Any) -> None:
+def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: Any) -> None:
     def risks(mode: Any, *, watched: bool) -> str:
         origin = Origin("there", keys=5, databases=frozenset({0}), watched=watched)
         return " ".join(planned(clusters, origin, mode=mode).risks)

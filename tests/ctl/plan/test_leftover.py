@@ -16,7 +16,7 @@ def test_nothing_is_open(clusters: Any) -> None:
     assert plan_leftover(clusters.build(*clusters.three_shards())) is None
 
 
-def test_either_end_tells_both(clusters: Any) -> None:
+def test_either_end_of_an_open_slot_identifies_both(clusters: Any) -> None:
     a, b, c = map(clusters.node_id, "abc")
     edit = {
         ("a", "a"): {"migrating": {5: b, 6: b}},
@@ -35,7 +35,7 @@ def test_one_open_slot_is_singular(clusters: Any) -> None:
     assert change.title == "finish 1 open slot"
 
 
-def test_a_slot_that_is_open_three_ways_is_for_fix(clusters: Any) -> None:
+def test_a_slot_open_on_three_nodes_is_left_to_fix(clusters: Any) -> None:
     a, b = clusters.node_id("a"), clusters.node_id("b")
     edit = {("a", "a"): {"migrating": {5: b}}, ("c", "c"): {"importing": {5: a}}}
     with pytest.raises(PlanError, match="slot 5 is open between more than two") as caught:

@@ -33,7 +33,7 @@ def holdings(clusters: Any, **of: Holding) -> dict[str, Holding]:
     return {clusters.node_id(name): holding for name, holding in of.items()}
 
 
-def test_what_a_node_tells_of_a_user() -> None:
+def test_a_nodes_reply_about_a_user_is_parsed() -> None:
     logins = [
         b"password",
         OLD.encode(),
@@ -71,7 +71,7 @@ def test_a_plan_holds_no_password_unless_no_node_would_keep_it(clusters: Any) ->
     )
 
 
-def test_whose_password_cannot_be_changed(clusters: Any) -> None:
+def test_users_whose_password_cannot_be_rotated(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards()[:2])
     without, unlocked = replace(HOLDING, passwords=None), replace(HOLDING, open=True, passwords=())
     for found, text in (
@@ -92,7 +92,7 @@ def test_risks_are_named(clusters: Any) -> None:
     assert "within 5 s" in foreign
 
 
-def test_clients_are_named_by_who_and_where() -> None:
+def test_clients_are_listed_by_name_and_address() -> None:
     lines = [LINE.format(port, 1, "N") for port in (1, 2)] + ["addr=10.0.0.6:77 name= lib-name=jedis"]
     assert named_clients(lines) == "billing at 10.0.0.5 (2 connections), jedis at 10.0.0.6:77"
     assert named_clients(lines[:1]) == "billing at 10.0.0.5:41"
@@ -100,7 +100,7 @@ def test_clients_are_named_by_who_and_where() -> None:
     assert Who.of("addr=[::1]:5") == ("a client", "[::1]")
 
 
-def test_replicas_are_no_clients_and_neither_is_who_came_later() -> None:
+def test_replicas_and_later_connections_are_not_old_clients() -> None:
     assert is_before(LINE.format(1, 9, "N"), 4, 9.9, "app")
     assert not is_before(LINE.format(1, 9, "N"), 4, 10.1, "app")
     assert not is_before(LINE.format(1, 9, "N"), 2, 9.9, "app"), "it has come later in the same second"

@@ -61,7 +61,7 @@ def test_within_the_threshold_nothing_moves() -> None:
 
 
 @given(st.lists(st.integers(1, 40), min_size=2, max_size=5), st.randoms(use_true_random=False))
-def test_by_load_nobody_is_further_off_than_before_and_nothing_is_lost(
+def test_rebalancing_by_load_worsens_no_node_and_loses_no_slot(
     sizes: list[int], generator: random.Random
 ) -> None:
     shares = dealt(sizes, [1.0] * len(sizes))
@@ -105,7 +105,7 @@ def test_empty_primaries_take_part_when_asked_to(clusters: Any) -> None:
     assert targets(weighted)[clusters.node_id("e")] in (6553, 6554)
 
 
-def test_somebody_must_have_the_slots(clusters: Any) -> None:
+def test_at_least_one_node_must_keep_slots(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     with pytest.raises(PlanError, match="every weight is 0"):
         shares_of(snapshot, dict.fromkeys(map(clusters.node_id, "abc"), 0.0), use_empty=False)

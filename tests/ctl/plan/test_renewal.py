@@ -39,7 +39,7 @@ def test_slots_roles_and_epochs_stay() -> None:
     assert nodes_conf.load(renew(CONF, "n", ADDRESSES).encode(), 1, Random(1)).me.node_id == new_id(A, "n")
 
 
-def test_nothing_leads_to_the_original() -> None:
+def test_nothing_refers_to_the_original() -> None:
     text = renew(CONF, "n", ADDRESSES)
     for old in (A, B, C, SHARD, "10.0.0.", "example", "7400", "nodename", "backup"):
         assert old not in text

@@ -20,7 +20,7 @@ def refusal(*arguments: Any) -> str:
     return caught.value.text
 
 
-def test_a_number_is_taken_from_all_in_proportion_and_from_their_ends(clusters: Any) -> None:
+def test_a_slot_count_is_taken_proportionally_from_the_ends_of_ranges(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     moves = plan_reshard(snapshot, ["all"], "7000", 1000, None)
     assert [(m.source, m.target) for m in moves] == [
@@ -39,7 +39,7 @@ def test_slots_are_named_and_their_owners_found(clusters: Any) -> None:
     }
 
 
-def test_what_cannot_be_is_refused_by_name(clusters: Any) -> None:
+def test_impossible_moves_are_rejected_by_name(clusters: Any) -> None:
     specs = [*clusters.three_shards(), clusters.node("e", "10.0.0.7")]
     snapshot = clusters.build(*specs)
     assert "is not a number of slots" in refusal(snapshot, ["all"], "7000", 0, None)
@@ -79,17 +79,17 @@ def test_disagreement_and_silence_are_refused(clusters: Any) -> None:
 
 
 @pytest.mark.parametrize("text", ["16384", "5-3", "x", "1-", "", ",", "3,2-4", "-1"])
-def test_slots_that_are_none(text: str) -> None:
+def test_invalid_slots_are_rejected(text: str) -> None:
     with pytest.raises(PlanError):
         parse_slots(text)
 
 
-def test_slots_in_words() -> None:
+def test_slot_ranges_are_parsed() -> None:
     assert str(parse_slots("0-99, 200,300-301")) == "0-99 200 300-301"
 
 
 @given(st.lists(st.integers(1, 16384), min_size=1, max_size=9), st.data())
-def test_shares_are_whole_in_sum_and_near_their_part(sizes: list[int], data: st.DataObject) -> None:
+def test_shares_sum_to_the_total_and_are_nearly_proportional(sizes: list[int], data: st.DataObject) -> None:
     count = data.draw(st.integers(0, sum(sizes)))
     shares = proportional(sizes, count)
     assert sum(shares) == count

@@ -32,17 +32,17 @@ def test_replicas_come_first(clusters: Any) -> None:
     assert upgrade.risks == ("10.0.0.1:7000 has no replica: its slots are unavailable while it restarts.",)
 
 
-def test_a_primary_without_replica_is_left_alone_unless_told_otherwise(clusters: Any) -> None:
+def test_a_primary_without_a_replica_is_skipped_unless_forced(clusters: Any) -> None:
     with pytest.raises(PlanError, match="unavailable while it restarts") as refused:
         planned(clusters)
     assert "--allow-outage" in refused.value.hint
 
 
-def test_data_that_are_nowhere_else_are_not_restarted(clusters: Any) -> None:
+def test_a_node_with_the_only_copy_of_data_is_not_restarted(clusters: Any) -> None:
     with pytest.raises(PlanError, match="a restart would lose its data"):
         planned(clusters, saves=False, allow_outage=True)
 
 
-def test_a_cluster_that_is_not_well_is_not_upgraded(clusters: Any) -> None:
+def test_an_unhealthy_cluster_is_not_upgraded(clusters: Any) -> None:
     with pytest.raises(PlanError, match="not all slots are served"):
         plan_upgrade(clusters.build(*clusters.three_shards()[1:3]), (), {}, allow_outage=True)

@@ -28,7 +28,7 @@ def test_pairs() -> None:
             pairs_of(args)
 
 
-def test_what_was_before_is_remembered(clusters: Any) -> None:
+def test_previous_values_are_recorded(clusters: Any) -> None:
     snapshot = cluster_with_files(clusters)
     [step] = plan_set_config(snapshot, {"maxmemory": "9"}, current(snapshot), rewrite=True)
     assert step.before == current(snapshot)

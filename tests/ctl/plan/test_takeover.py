@@ -42,19 +42,19 @@ def test_a_killed_primary_is_replaced() -> None:
     ]  # fmt: skip
 
 
-def test_what_somebody_asked_for_has_nothing_to_do_with_what_was_before_or_after() -> None:
+def test_a_manual_failover_excludes_earlier_and_later_events() -> None:
     marks = marks_of([*KILLED, *ASKED], SUCCESSOR, {}, 0)
     latest, _ = takeovers(marks, 0)
     assert timeline(latest) == [("asked for", 0), ("election", 7), ("promoted", 60)]
 
 
-def test_what_was_asked_for_does_not_begin_with_the_failure_of_another_node() -> None:
+def test_a_manual_failover_does_not_start_at_another_nodes_failure() -> None:
     marks = marks_of([*SEEN[:2], *ASKED_SOON], SUCCESSOR, {}, 0) + marks_of(KILLED, WITNESS, {}, 0)
     latest, _ = takeovers(marks, 0)
     assert timeline(latest) == [("asked for", 0), ("election", 7), ("promoted", 60)]
 
 
-def test_who_is_asked_may_have_lost_its_primary() -> None:
+def test_a_manual_failover_may_follow_the_loss_of_the_primary() -> None:
     [latest] = takeovers(marks_of([*KILLED[:3], *ASKED_SOON[:4]], SUCCESSOR, {}, 0), 0)
     assert [name for name, _ in timeline(latest)] == [
         "link lost",
@@ -65,7 +65,7 @@ def test_who_is_asked_may_have_lost_its_primary() -> None:
     ]
 
 
-def test_looks_at_the_cluster_tell_less() -> None:
+def test_polling_gives_less_detail_than_logs() -> None:
     marks = [
         Mark(2000, "a", "pfail", "a is PFAIL according to b", "poll"),
         Mark(3000, "a", "fail", "a is FAIL according to b", "poll"),
@@ -76,5 +76,5 @@ def test_looks_at_the_cluster_tell_less() -> None:
     assert timeline(found) == [("suspected", 0), ("failed", 1000), ("promoted", 1000)]
 
 
-def test_without_a_promotion_there_is_no_story() -> None:
+def test_without_a_promotion_there_is_no_timeline() -> None:
     assert takeovers(marks_of(KILLED[:4], SUCCESSOR, {}, 0), 0) == []

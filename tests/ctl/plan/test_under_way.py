@@ -8,7 +8,7 @@ from ctl.plan.change import Change, Move, Roster
 from ctl.plan.under_way import Progress
 
 
-def test_it_is_told_by_who_owns_the_slots(clusters: Any) -> None:
+def test_progress_is_derived_from_slot_ownership(clusters: Any) -> None:
     specs = clusters.three_shards()
     first = clusters.build(*specs)
     a, b = clusters.node_id("a"), clusters.node_id("b")

@@ -20,7 +20,7 @@ def test_a_selector_is_one_argument() -> None:
     assert arguments_of(users["bob"]) == ["on", "~a", "(~b +get)", "(~c)"]
 
 
-def test_only_valkey_since_9_1_speaks_of_databases() -> None:
+def test_only_valkey_since_9_1_has_database_rules() -> None:
     assert understood(RULES, "valkey 9.1.0") == RULES
     for other in ("valkey 9.0.3", "redis 8.8.0", "shoal 0.1.0", ""):
         assert "alldbs" not in understood(RULES, other)
@@ -29,13 +29,13 @@ def test_only_valkey_since_9_1_speaks_of_databases() -> None:
     assert limited_by_database({"a": RULES, "b": "on db=0 +get", "c": "on (~x resetdbs)"}) == ["b", "c"]
 
 
-def test_what_all_nodes_have_alike() -> None:
+def test_users_shared_by_all_nodes() -> None:
     one = {"bob": "on #aa ~a ~b +get", "eve": "on", "al": "off"}
     other = {"bob": "on ~b ~a #aa alldbs +get", "eve": "off"}
     assert shared([one, other]) == ({"bob": one["bob"]}, ["al", "eve"])
     assert shared([]) == ({}, [])
 
 
-def test_versions_write_the_same_commands_in_other_words() -> None:
+def test_equivalent_rules_of_different_versions_compare_equal() -> None:
     assert not is_changed("on #aa ~a +@read -@dangerous", "on ~a #aa sanitize-payload +@read -sort_ro -keys")
     assert is_changed("on #aa ~a +@read", "on #bb ~a +@read")

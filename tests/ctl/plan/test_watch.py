@@ -45,7 +45,7 @@ def test_a_node_that_dies_and_is_replaced(clusters: Any) -> None:
     ]
 
 
-def test_a_node_that_comes_back_claims_in_vain_what_it_had(clusters: Any) -> None:
+def test_stale_claims_of_a_returning_node_are_ignored(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[0].answers = False
     specs[0].slots, specs[3].slots, specs[3].primary, specs[3].epoch = "", "0-5460", None, 10
@@ -54,7 +54,7 @@ def test_a_node_that_comes_back_claims_in_vain_what_it_had(clusters: Any) -> Non
     assert events_between(before, clusters.build(*specs)) == [("reachable", "10.0.0.1:7000 answers again")]
 
 
-def test_who_joins_and_leaves(clusters: Any) -> None:
+def test_joins_and_departures_are_reported(clusters: Any) -> None:
     specs = clusters.three_shards()
     six, five = clusters.build(*specs), clusters.build(*specs[:5])
     assert events_between(five, six) == [("joined", "10.0.0.6:7005 joined as a replica")]
@@ -86,7 +86,7 @@ def test_moves_begin_and_end(clusters: Any) -> None:
     assert state.text == "migration of slots 0-9, 10.0.0.1:7000 → 10.0.0.2:7001: snapshotting"
 
 
-def test_silence_is_told_once(clusters: Any) -> None:
+def test_an_unresponsive_node_is_reported_once(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     silent = at(1, snapshot, silent="none of 6 nodes answers")
     assert [each.kind for each in events(at(0, snapshot), silent)] == ["unreachable"]
@@ -94,7 +94,7 @@ def test_silence_is_told_once(clusters: Any) -> None:
     assert [each.text for each in events(silent, at(3, snapshot))] == ["nodes answer again"]
 
 
-def test_rates_need_two_looks_at_one_process(clusters: Any) -> None:
+def test_rates_need_two_samples_of_one_process(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[0].info = {"total_commands_processed": "100", "run_id": "1"}
     before = at(10, clusters.build(*specs))

@@ -54,13 +54,13 @@ def test_a_plan_says_what_is_done_what_it_costs_and_what_is_at_risk(clusters: An
     assert "s3cret" not in repr(document)
 
 
-def test_a_long_risk_stays_behind_its_mark(clusters: Any) -> None:
+def test_a_long_risk_wraps_with_a_hanging_indent(clusters: Any) -> None:
     out = StringIO()
     warn(Console(file=out, width=20, highlight=False), "one two three four five")
     assert out.getvalue().splitlines() == ["  !  one two three", "     four five"]
 
 
-def test_no_time_is_promised_before_there_is_a_pace() -> None:
+def test_no_eta_is_shown_before_a_rate_is_known() -> None:
     assert Progress(0, 3000, 3, 11_000, 0, None, 1.0, None).left_s is None
     assert Progress(0, 3000, 5_500, 11_000, 0, None, 2.0, None).left_s == 2.0
 
@@ -70,7 +70,7 @@ def test_costs() -> None:
     assert cost(0, 0) == "0 keys, about 0B"
 
 
-def test_progress_tells_slots_keys_pace_and_what_is_left() -> None:
+def test_progress_shows_slots_keys_rate_and_remainder() -> None:
     line = progress_line(Progress(640, 2000, 7812, 24_412, 10_000_000, None, 2.0, 12.4))
     assert line.endswith("  640 of 2,000 slots · 7,812 keys · 5.0 MB/s · 4 s left · longest pause 12 ms")
     assert line.count("━") == 8

@@ -47,7 +47,7 @@ def test_columns_that_do_not_fit_are_left_out(clusters: Any) -> None:
     assert "Memory" in shown(snapshot, 140)[1]
 
 
-def test_ids_are_whole_where_there_is_room(clusters: Any) -> None:
+def test_ids_are_shown_in_full_if_they_fit(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     full_id = clusters.node_id("a")
     assert any(full_id in line for line in shown(snapshot, 140, print_nodes))

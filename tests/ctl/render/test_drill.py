@@ -74,7 +74,7 @@ def test_a_page_of_markdown_escapes_its_tables(report: Report) -> None:
     assert "| 812 | n | a \\| b |" in text
 
 
-def test_a_page_of_html_is_whole_and_escaped(report: Report) -> None:
+def test_an_html_page_is_complete_and_escaped(report: Report) -> None:
     text = page(report, Path("x.HTML"))
     assert text.startswith("<!doctype html>")
     assert '<h2 class="FAILED">Verdict: FAILED</h2>' in text

@@ -24,7 +24,7 @@ def well_formed(page: str) -> str:
     return " ".join(ElementTree.fromstring(body).itertext())
 
 
-def test_names_are_text() -> None:
+def test_names_are_escaped() -> None:
     parts = [
         html.heading(MARKUP, MARKUP), html.paragraph(MARKUP), html.table((MARKUP,), [(MARKUP,)]),
         html.figures([(MARKUP, MARKUP)]), html.phases([(MARKUP, 0, 1, MARKUP)]), html.figure(MARKUP),

@@ -37,7 +37,7 @@ def test_a_page_fits(clusters: Any, width: int, height: int, happened: int) -> N
     assert all(len(line) <= width for line in lines)
 
 
-def test_at_80_columns_numbers_are_whole_and_the_state_is_cut(clusters: Any) -> None:
+def test_at_80_columns_the_state_is_truncated_but_numbers_are_not(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].answers = False
     lines = page(sample(clusters.build(*specs)), 80, 24)
@@ -47,7 +47,7 @@ def test_at_80_columns_numbers_are_whole_and_the_state_is_cut(clusters: Any) -> 
     assert "unreachable: connection …" in row
 
 
-def test_what_is_not_well_is_shown_first_where_not_all_fit(clusters: Any) -> None:
+def test_unhealthy_nodes_come_first_when_not_all_fit(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[5].answers = False
     text = "\n".join(page(sample(clusters.build(*specs)), 80, 10))
@@ -74,7 +74,7 @@ def test_when_nobody_answers_the_last_known_nodes_stay(clusters: Any) -> None:
     assert sum("10.0.0." in line for line in lines) == 6
 
 
-def test_a_document_a_sample(clusters: Any) -> None:
+def test_one_document_per_sample(clusters: Any) -> None:
     now = sample(clusters.build(*clusters.three_shards()))
     result = document(None, now, [Happening("epoch", "text", ("id",))])
     assert result["time"] == "2023-11-14T22:13:20.000Z"

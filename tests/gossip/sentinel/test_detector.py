@@ -26,7 +26,7 @@ def test_silence_counts_from_the_first_ping_without_an_answer(watch):
     assert watch.events() == ["-sdown"]
 
 
-def test_a_host_that_refuses_twice_has_a_dead_process(watch):
+def test_two_refused_connections_mean_a_dead_process(watch):
     watch.events()
     watch.kill(PRIMARY)
     watch.advance(99)
@@ -35,7 +35,7 @@ def test_a_host_that_refuses_twice_has_a_dead_process(watch):
     assert watch.events() == ["+sdown"]
 
 
-def test_a_server_that_never_answered_may_only_not_be_there_yet(new_watch):
+def test_a_server_that_never_answered_may_still_be_starting(new_watch):
     """At the start of a whole site, refusals say nothing."""
     watch = new_watch("down-after-milliseconds main 5000")
     port = watch.core.state.links[watch.master.link.id]
@@ -49,7 +49,7 @@ def test_a_server_that_never_answered_may_only_not_be_there_yet(new_watch):
 
 
 @pytest.mark.parametrize("reply", ["PONG", "LOADING Redis is loading the dataset in memory", "MASTERDOWN x"])
-def test_who_will_serve_soon_is_up(watch, reply):
+def test_a_temporarily_unavailable_server_is_up(watch, reply):
     watch.events()
     watch.replies[PRIMARY] = reply
     watch.advance(5_000)
@@ -57,7 +57,7 @@ def test_who_will_serve_soon_is_up(watch, reply):
 
 
 @pytest.mark.parametrize("reply", ["NOAUTH Authentication required.", "BUSY Redis is busy running a script."])
-def test_who_refuses_is_down_and_the_log_says_why(watch, reply):
+def test_a_server_that_replies_with_errors_is_down_and_the_log_says_why(watch, reply):
     watch.events()
     watch.replies[PRIMARY] = reply
     watch.advance(5_000)
@@ -101,7 +101,7 @@ def test_down_by_quorum_when_others_agree(watch):
     assert watch.master.odown_ms > asked
 
 
-def test_after_a_gap_in_our_own_time_we_watch_and_do_not_judge(watch):
+def test_tilt_mode_after_a_clock_gap_monitors_without_acting(watch):
     """TILT: the process was stopped, and so was all that it knows."""
     watch.silent.add(PRIMARY)
     watch.advance(500)

@@ -14,7 +14,7 @@ PRIMARY = Address("10.0.0.1", 6379)
 ONE, TWO = "1" * 40, "2" * 40
 
 
-def test_the_first_who_asks_gets_the_vote_and_keeps_it(watch):
+def test_the_first_requester_gets_and_keeps_the_vote(watch):
     watch.advance(10_100)
     assert watch.core.asked(Question(PRIMARY, 5, ONE), watch.now_ms) == Answer(False, ONE, 5)
     assert isinstance(watch.core.drain()[0], Persist), "on disk before the answer leaves"
@@ -24,7 +24,7 @@ def test_the_first_who_asks_gets_the_vote_and_keeps_it(watch):
     assert watch.core.asked(Question(PRIMARY, 6, TWO), watch.now_ms) == Answer(False, TWO, 6)
 
 
-def test_an_opinion_costs_no_vote_and_strangers_get_neither(watch):
+def test_a_down_query_costs_no_vote_and_unknown_senders_get_neither(watch):
     assert watch.core.asked(Question(PRIMARY, 5), watch.now_ms) == Answer(False)
     assert watch.core.asked(Question(Address("10.9.9.9", 1), 5, ONE), watch.now_ms) == Answer(False)
     assert watch.core.state.current_epoch == 0
@@ -64,7 +64,7 @@ def test_without_a_majority_there_is_no_leader(watch):
     assert "+elected-leader" not in events
 
 
-def test_whoever_comes_later_by_run_id_lets_others_go_first(new_watch):
+def test_a_later_run_id_defers_to_earlier_ones(new_watch):
     ready = {}
     for me_first in (True, False):
         watch = new_watch("down-after-milliseconds main 1000", me_first=me_first)

@@ -23,7 +23,7 @@ def orders(watch) -> list[tuple[str, Address | None]]:
     return [(links[each.link].address.ip, each.address) for each in watch.effects_of(Follow)]
 
 
-def test_events_come_in_redis_order_and_clients_are_told_as_soon_as_there_is_a_primary(watch):
+def test_events_follow_redis_order_and_clients_are_notified_on_promotion(watch):
     watch.agree()
     watch.events()
     watch.kill(PRIMARY)
@@ -89,7 +89,7 @@ class TestChoice:
         watch.advance(300)
         assert orders(watch)[0] == ("10.0.0.3", None)
 
-    def test_when_there_is_none_it_begins_as_soon_as_there_is(self, watch):
+    def test_failover_starts_as_soon_as_a_candidate_exists(self, watch):
         watch.agree()
         watch.silent |= {SECOND, THIRD}
         watch.advance(3_000)
@@ -106,7 +106,7 @@ class TestChoice:
 
 
 class TestOtherReplicas:
-    def test_only_so_many_synchronize_at_a_time(self, new_watch):
+    def test_parallel_syncs_limits_resynchronization(self, new_watch):
         watch = new_watch("down-after-milliseconds main 1000\nparallel-syncs main 1")
         fourth = Address("10.0.0.4", 6379)
         watch.reports[fourth] = Report("d" * 40, Role.REPLICA, (), PRIMARY, link_up=True, offset=10)
@@ -123,7 +123,7 @@ class TestOtherReplicas:
         watch.advance(1_000)
         assert orders(watch)[2:] == [("10.0.0.4", SECOND)]
 
-    def test_one_left_astray_by_a_leader_that_died_is_led_back(self, watch):
+    def test_a_replica_missed_by_a_dead_leader_is_reconfigured(self, watch):
         """We only heard of the new configuration."""
         watch.advance(10_000)
         watch.reports[SECOND] = Report("b" * 40, Role.MASTER, (PRIMARY,))
@@ -147,7 +147,7 @@ class TestOldPrimary:
         watch.events()
         return watch
 
-    def test_when_it_is_back_it_is_told_at_once(self, replaced):
+    def test_a_returning_primary_is_reconfigured_at_once(self, replaced):
         for number, run_id in enumerate(replaced.others):
             replaced.hear(run_id, number, epoch=1, master=SECOND)
         replaced.dead.clear()
@@ -155,7 +155,7 @@ class TestOldPrimary:
         assert orders(replaced) == [("10.0.0.1", SECOND)]
         assert "+convert-to-slave" in replaced.events()
 
-    def test_not_so_soon_by_a_sentinel_that_may_be_cut_off(self, replaced):
+    def test_a_possibly_partitioned_sentinel_delays_reconfiguration(self, replaced):
         """There may be a newer configuration, in which it is the primary again."""
         replaced.advance(10_000)
         replaced.dead.clear()
@@ -229,7 +229,7 @@ class TestNews:
         watch.advance(7_000)
         assert orders(watch) == []
 
-    def test_two_primaries_of_one_name_are_told_once(self, watch):
+    def test_two_primaries_of_one_name_are_reported_once(self, watch):
         watch.events()
         for _ in range(3):
             watch.hear(watch.others[0], 0, master=Address("10.9.9.9", 6379))

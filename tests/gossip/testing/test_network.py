@@ -74,7 +74,7 @@ def pair() -> Pair:
     return Pair()
 
 
-def test_frames_arrive_in_order_however_bad_the_weather(pair: Pair) -> None:
+def test_frames_arrive_in_order_under_any_network_fault(pair: Pair) -> None:
     end = pair.connected()
     pair.network.weather = Weather((1, 500), loss=0.5)
     sent = [str(number) for number in range(50)]
@@ -159,7 +159,7 @@ def test_the_kernel_accepts_for_a_stopped_process(pair: Pair) -> None:
     assert pair.server.events == ["accepted 10.0.0.1", "hello", "closed"]
 
 
-def test_a_reset_is_told_to_both_ends(pair: Pair) -> None:
+def test_a_reset_is_reported_to_both_ends(pair: Pair) -> None:
     end = pair.connected()
     pair.network.weather = Weather(reset=1.0)
     pair.network.send(end, b"lost")
@@ -167,7 +167,7 @@ def test_a_reset_is_told_to_both_ends(pair: Pair) -> None:
     assert (pair.client.events, pair.server.events) == (["closed"], ["closed"])
 
 
-def test_who_closes_is_told_nothing(pair: Pair) -> None:
+def test_the_closing_end_gets_no_event(pair: Pair) -> None:
     end = pair.connected()
     pair.network.send(end, b"last")
     pair.network.close(end)

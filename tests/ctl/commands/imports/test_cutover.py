@@ -116,7 +116,7 @@ def lose(source: Any) -> None:
         pytest.param(lose, 3, id="link-lost"),
     ],
 )
-def test_a_cut_over_that_is_stopped_leaves_the_source_as_it_was(
+def test_an_interrupted_cutover_leaves_the_source_unchanged(
     step: str,
     event: Callable[[Any], None],
     status: int,
@@ -142,7 +142,7 @@ def test_a_cut_over_that_is_stopped_leaves_the_source_as_it_was(
     assert source.config_get("min-replicas-to-write") == {"min-replicas-to-write": "0"}
 
 
-def test_a_source_that_is_lost_while_it_closes_is_named(
+def test_a_source_lost_during_the_cutover_is_reported(
     start: Any, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nobody knows then whether it refuses writes, and `--reopen` resolves that."""
@@ -165,7 +165,7 @@ def test_a_source_that_is_lost_while_it_closes_is_named(
     assert source.set("a", 1)
 
 
-def test_a_cut_over_begins_only_where_it_can_end(start: Any, target: Any) -> None:
+def test_a_cutover_starts_only_if_it_can_finish(start: Any, target: Any) -> None:
     """Said before a key is copied."""
     source = start("valkey-9/valkey-server")
     source.acl_setuser(

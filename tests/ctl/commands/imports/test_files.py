@@ -67,7 +67,7 @@ def written(start: Callable[..., Any]) -> Callable[..., Any]:
 
 @pytest.mark.parametrize("name", SERVERS)
 @pytest.mark.parametrize("named", ["folder", "manifest"])
-def test_an_append_only_file_is_imported_whole(name: str, named: str, written: Any, target: Any) -> None:
+def test_an_append_only_file_is_imported_completely(name: str, named: str, written: Any, target: Any) -> None:
     source = written(name)
     folder = source.directory / "appendonlydir"
     path = folder if named == "folder" else next(folder.glob("*.manifest"))
@@ -76,7 +76,7 @@ def test_an_append_only_file_is_imported_whole(name: str, named: str, written: A
     assert in_cluster(target) == values(source)
 
 
-def test_a_part_of_an_append_only_file_names_the_whole(written: Any, target: Any) -> None:
+def test_importing_part_of_an_aof_points_to_the_complete_one(written: Any, target: Any) -> None:
     folder = written().directory / "appendonlydir"
     for part in (*folder.glob("*.base.*"), *folder.glob("*.incr.*")):
         said = target("import", str(part), "--yes", status=2)
@@ -84,7 +84,7 @@ def test_a_part_of_an_append_only_file_names_the_whole(written: Any, target: Any
         assert f"{folder}/appendonly.aof.manifest" in said
 
 
-def test_a_folder_that_is_none_says_what_to_name(written: Any, target: Any, tmp_path: Path) -> None:
+def test_a_directory_without_an_aof_gives_a_hint(written: Any, target: Any, tmp_path: Path) -> None:
     directory = written().directory
     assert f"{directory}/appendonlydir/appendonly.aof.manifest" in target("import", str(directory), status=2)
     target("backup", str(tmp_path / "b"))
@@ -95,7 +95,7 @@ def test_a_folder_that_is_none_says_what_to_name(written: Any, target: Any, tmp_
     assert "has 2 manifests" in target("import", str(directory / "appendonlydir"), status=2)
 
 
-def test_what_came_before_a_flush_is_left_out(written: Any, target: Any) -> None:
+def test_keys_written_before_a_flush_are_skipped(written: Any, target: Any) -> None:
     source = written()
     source.flushall()
     source.set("after", 1)
@@ -115,7 +115,7 @@ def test_what_came_before_a_flush_is_left_out(written: Any, target: Any) -> None
         pytest.param(b"\0" * 4096, id="zeros"),
     ],
 )
-def test_a_file_that_a_crash_has_cut_is_imported_as_far_as_it_is_whole(
+def test_a_truncated_aof_is_imported_up_to_its_last_complete_command(
     tail: bytes, written: Any, target: Any
 ) -> None:
     source = written()
@@ -131,7 +131,7 @@ def test_a_file_that_a_crash_has_cut_is_imported_as_far_as_it_is_whole(
     assert in_cluster(target) == before
 
 
-def test_files_that_cannot_be_imported_are_told_before_anything_is_written(
+def test_unusable_files_are_reported_before_anything_is_written(
     written: Any, target: Any, tmp_path: Path
 ) -> None:
     source = written()

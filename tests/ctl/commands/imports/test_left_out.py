@@ -33,7 +33,7 @@ def code_in(target: Any) -> list[list[Any]]:
 
 
 @pytest.mark.parametrize("way", [[], ["--scan"]])
-def test_functions_that_the_cluster_has_already_are_no_keys(way: list[str], start: Any, target: Any) -> None:
+def test_existing_functions_do_not_count_as_keys(way: list[str], start: Any, target: Any) -> None:
     source = start("valkey-9/valkey-server")
     source.function_load(CODE)
     done = target.json("import", source.address, "--yes", *way)
@@ -52,7 +52,7 @@ def test_functions_that_the_cluster_has_already_are_no_keys(way: list[str], star
     assert code_in(target) == [[other]] * 3
 
 
-def test_functions_that_only_some_nodes_have_are_brought_to_the_others(start: Any, target: Any) -> None:
+def test_functions_missing_on_some_nodes_are_copied_to_them(start: Any, target: Any) -> None:
     source = start("valkey-9/valkey-server")
     source.function_load(CODE)
     with Redis(port=target.cluster.nodes[1].port) as node:
@@ -77,7 +77,7 @@ def following(source: Any, target: Any, write: Callable[[], object], *options: s
     return said
 
 
-def test_a_write_to_another_database_ends_following(start: Any, target: Any) -> None:
+def test_a_write_to_another_database_stops_a_live_import(start: Any, target: Any) -> None:
     source = start("valkey-9/valkey-server")
     source.set("a", 1)
 
@@ -124,7 +124,7 @@ def older(shared_target: Any, tmp_path: Path, free_run: Callable[[int], int]) ->
     ctl("destroy", "--yes", "--timeout", "0.5")
 
 
-def test_values_that_the_cluster_refuses_are_named_and_the_others_come(start: Any, older: Any) -> None:
+def test_rejected_values_are_reported_and_the_rest_is_imported(start: Any, older: Any) -> None:
     """From an append-only file, with the commands that follow for them; from a server; and in a cut-over."""
     source = start("valkey-9/valkey-server", "--appendonly", "yes")
     source.mset({"a": 1, "b": 1})

@@ -27,7 +27,7 @@ def keys_in(target: Any) -> int:
     return sum(node["keys"] for node in target.json("status")["nodes"])
 
 
-def test_a_source_that_is_no_address(target: Any) -> None:
+def test_an_invalid_source_address_is_rejected(target: Any) -> None:
     said = target("import", "redis://:secret@127.0.0.1:x/0", status=2)
     assert "a URL needs" in said
     assert "secret" not in said
@@ -51,7 +51,7 @@ def test_hints_about_the_source_name_its_options(
         assert "Check the source's address" in target("import", str(free_port()), *more, status=3)
 
 
-def test_files_that_are_cut_off_too_new_or_empty(target: Any, saved: Path, tmp_path: Path) -> None:
+def test_truncated_too_new_or_empty_files_are_rejected(target: Any, saved: Path, tmp_path: Path) -> None:
     def said_of(data: bytes, status: int) -> str:
         (tmp_path / "copy.rdb").write_bytes(data)
         return str(target("import", str(tmp_path / "copy.rdb"), "--yes", status=status))
@@ -65,7 +65,7 @@ def test_files_that_are_cut_off_too_new_or_empty(target: Any, saved: Path, tmp_p
     assert keys_in(target) == 0
 
 
-def test_restore_of_what_is_not_a_whole_backup(target: Any, saved: Path, tmp_path: Path) -> None:
+def test_restore_rejects_an_incomplete_backup(target: Any, saved: Path, tmp_path: Path) -> None:
     good = tmp_path / "good"
     target("backup", str(good))
     assert f"`ctl cluster import {saved}`" in target("restore", str(saved), status=2)

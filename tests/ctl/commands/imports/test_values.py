@@ -52,7 +52,9 @@ def others(
 
 @pytest.mark.parametrize("way", [[], ["--scan"]])
 @pytest.mark.parametrize("name", [REDIS, VALKEY, "shoal"])
-def test_every_value_comes_from_the_newest(name: str, way: list[str], start: Any, target: Any) -> None:
+def test_every_value_is_imported_from_the_newest_server(
+    name: str, way: list[str], start: Any, target: Any
+) -> None:
     source = start(name)
     fill(source, newest=name == REDIS)
     expected = contents(source)
@@ -61,7 +63,7 @@ def test_every_value_comes_from_the_newest(name: str, way: list[str], start: Any
 
 
 @pytest.mark.parametrize("name", [REDIS, VALKEY])
-def test_every_value_goes_into_the_newest(name: str, start: Any, others: Any) -> None:
+def test_every_value_is_imported_into_the_newest_server(name: str, start: Any, others: Any) -> None:
     """And from there into a backup, and back."""
     cluster = others(name)
     for source in (start("shoal"), start(VALKEY), start(REDIS)):
@@ -76,7 +78,7 @@ def test_every_value_goes_into_the_newest(name: str, start: Any, others: Any) ->
     assert in_cluster(cluster) == expected
 
 
-def test_a_backup_of_each_goes_into_the_others(start: Any, others: Any, target: Any) -> None:
+def test_backups_restore_across_servers(start: Any, others: Any, target: Any) -> None:
     source = start("shoal")
     fill(source)
     expected = contents(source)
@@ -90,7 +92,7 @@ def test_a_backup_of_each_goes_into_the_others(start: Any, others: Any, target: 
         assert in_cluster(goal) == expected
 
 
-def test_a_dry_run_says_what_will_not_come(start: Any, target: Any, others: Any) -> None:
+def test_a_dry_run_lists_what_cannot_be_imported(start: Any, target: Any, others: Any) -> None:
     source = start(REDIS)
     source.set("k", "v")
     source.execute_command("ARSET", "my array", 0, "a")

@@ -67,9 +67,7 @@ def test_a_password_is_asked_for_over_tls(
         (("--page-password", "x"), "a password needs TLS"),
     ],
 )
-def test_what_would_be_open_to_others_is_refused(
-    small: Any, arguments: tuple[str, ...], expected: str
-) -> None:
+def test_insecure_exposure_is_refused(small: Any, arguments: tuple[str, ...], expected: str) -> None:
     assert expected in small("dashboard", "--no-browser", *arguments, status=2)
 
 

@@ -32,7 +32,7 @@ def slots_of(ctl: Any) -> list[int]:
     return [node["slot_count"] for node in sorted(ctl.json("nodes"), key=lambda node: node["address"])]
 
 
-def test_slots_are_moved_after_a_look_at_the_plan(
+def test_slots_are_moved_after_a_plan_preview(
     small: Any, browser: Any, dashboard: Callable[..., str]
 ) -> None:
     before = slots_of(small)
@@ -52,7 +52,7 @@ def test_slots_are_moved_after_a_look_at_the_plan(
     browser.until("document.querySelector('#events').innerText.includes('100 slots moved from')")
 
 
-def test_what_was_stopped_is_undone(
+def test_a_stopped_change_is_rolled_back(
     small: Any, browser: Any, dashboard: Callable[..., str], tmp_path: Path
 ) -> None:
     """The journal is that of a ctl which was killed before it moved anything."""
@@ -71,7 +71,7 @@ def test_what_was_stopped_is_undone(
     assert slots_of(small) == before
 
 
-def test_without_leave_the_page_only_looks(small: Any, browser: Any, dashboard: Callable[..., str]) -> None:
+def test_the_page_is_read_only_by_default(small: Any, browser: Any, dashboard: Callable[..., str]) -> None:
     browser.open(dashboard("--dir", str(small.directory), "--interval", "0.2"))
     browser.until("document.querySelectorAll('#nodes .primary').length === 3")
     assert browser.run("return document.querySelector('#change').hidden")
@@ -83,7 +83,7 @@ def test_without_leave_the_page_only_looks(small: Any, browser: Any, dashboard: 
     assert result == [403, "this page is read-only"]
 
 
-def test_the_terminal_can_leave_a_page_too(small: Any, tmp_path: Path) -> None:
+def test_a_change_on_the_command_line_can_write_an_html_report(small: Any, tmp_path: Path) -> None:
     before = slots_of(small)
     first, _, last = (str(node.port) for node in small.cluster.nodes)
     args = ("reshard", "--yes", "--from", first, "--to", last, "--slots", "50")

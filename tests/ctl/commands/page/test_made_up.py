@@ -127,7 +127,7 @@ def made_up(clusters: Any) -> Iterator[Callable[[int], str]]:
         thread.join()
 
 
-def test_names_are_text(browser: Any, made_up: Callable[[int], str]) -> None:
+def test_names_are_escaped(browser: Any, made_up: Callable[[int], str]) -> None:
     browser.open(made_up(3))
     browser.until("document.querySelector('#hot').innerText.includes(arguments[0])", MARKUP)
     browser.until("document.querySelector('#hot').innerText.includes('12.5 % of a core')")
@@ -137,7 +137,7 @@ def test_names_are_text(browser: Any, made_up: Callable[[int], str]) -> None:
     assert browser.run("return document.body.dataset.fooled ?? null") is None
 
 
-def test_200_nodes_stay_fluid(browser: Any, made_up: Callable[[int], str]) -> None:
+def test_the_page_stays_responsive_with_200_nodes(browser: Any, made_up: Callable[[int], str]) -> None:
     """By the time that the page's thread computes: a twentieth of a second for each look, more where others
     use the machine.
     """

@@ -71,7 +71,7 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     assert browser.run("return window.contradictions") == []
 
 
-def test_what_to_type_for_a_dead_node_is_in_sight(
+def test_the_repair_command_for_a_dead_node_is_visible(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:
     port = free_run(2)
@@ -81,7 +81,7 @@ def test_what_to_type_for_a_dead_node_is_in_sight(
     browser.until("document.querySelector('#findings details[open] button.copy')?.innerText.includes('ctl ')")
 
 
-def test_it_tells_how_old_the_last_backup_is(
+def test_the_page_shows_the_age_of_the_last_backup(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:
     ctl("create", "--base-port", str(free_run(2)), "--nodes", "2", "--timeout", "120")

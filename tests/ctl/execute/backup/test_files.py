@@ -19,7 +19,7 @@ with new_directory(Path(sys.argv[1])) as (temporary, _):
 """
 
 
-def test_what_a_killed_ctl_left_is_removed_and_nothing_else(tmp_path: Path) -> None:
+def test_only_files_left_by_a_killed_ctl_are_removed(tmp_path: Path) -> None:
     for name in (".mine.partial-1234567", ".x.partial-zzzzzzzz", "b.partial-12345678", ".partial-12345678"):
         (tmp_path / name).mkdir()
     (tmp_path / ".file.partial-12345678").write_text("a file of this name is none of ours")

@@ -84,7 +84,7 @@ async def test_both_forms_of_a_snapshot_are_read(pieces: Sequence[bytes]) -> Non
     assert any(b"rdb-only" in args for args in heard)
 
 
-async def test_an_end_before_the_end_is_an_error() -> None:
+async def test_a_premature_end_of_stream_is_an_error() -> None:
     """A node that still answers has given up what it began, and knows why."""
     for pieces in ([b"$6\r\nabc"], [b"$EOF:" + MARK + b"\r\nabcdef" + MARK[:39]], []):
         async with node(ANSWER, *pieces, stays=False, dies=True) as (address, _):
@@ -95,7 +95,7 @@ async def test_an_end_before_the_end_is_an_error() -> None:
                 await read_snapshot(address)
 
 
-async def test_silence_is_an_error() -> None:
+async def test_a_timeout_is_an_error() -> None:
     async with node(ANSWER, b"$6\r\nabc") as (address, _):
         with pytest.raises(TimedOut, match="sent nothing"):
             await read_snapshot(address, timeout_s=0.1)
@@ -109,7 +109,7 @@ async def test_silence_is_an_error() -> None:
         (b"+CONTINUE\r\n", False),
     ],
 )
-async def test_a_refusal_is_told(answer: bytes, passing: bool) -> None:
+async def test_a_refusal_is_reported(answer: bytes, passing: bool) -> None:
     async with node(answer) as (address, _):
         with pytest.raises(RefusedError) as caught:
             await read_snapshot(address)

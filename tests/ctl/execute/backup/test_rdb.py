@@ -35,7 +35,7 @@ def cut(data: bytes, piece_bytes: int = 4096, *, payloads: bool = True) -> list[
 
 @pytest.mark.parametrize("piece_bytes", [13, 4096, 1 << 20])
 @pytest.mark.parametrize("name", NAMES)
-def test_every_key_of_a_recorded_file_is_cut_as_it_is_read(name: str, piece_bytes: int) -> None:
+def test_every_key_of_a_recorded_file_is_split_into_a_payload(name: str, piece_bytes: int) -> None:
     data = (FIXTURES / f"{name}.rdb").read_bytes()
     reader = RdbReader()
     read = [item for item in [*reader.feed(data), *reader.close()] if isinstance(item, Key)]
@@ -57,7 +57,7 @@ def test_every_key_of_a_recorded_file_is_cut_as_it_is_read(name: str, piece_byte
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_libraries_are_cut_as_they_stand(name: str) -> None:
+def test_function_libraries_are_extracted_verbatim(name: str) -> None:
     data = (FIXTURES / f"{name}.rdb").read_bytes()
     reader = RdbReader()
     codes = [item.code for item in [*reader.feed(data), *reader.close()] if isinstance(item, Function)]
@@ -173,7 +173,7 @@ def test_bodies_end_where_their_type_says(code: int, body: bytes, version: int, 
     assert int.from_bytes(entry.payload[-10:-8], "little") == version
 
 
-def test_what_many_servers_cannot_hold_says_its_kind() -> None:
+def test_rare_values_report_their_type() -> None:
     kinds = {}
     for name in ("redis-8.8", "valkey-9.1"):
         data = (FIXTURES / f"{name}.rdb").read_bytes()
@@ -182,7 +182,7 @@ def test_what_many_servers_cannot_hold_says_its_kind() -> None:
     assert kinds == {"redis-8.8": RARE | fields, "valkey-9.1": fields}
 
 
-def test_metadata_of_modules_do_not_stand_in_payloads() -> None:
+def test_module_metadata_is_left_out_of_payloads() -> None:
     metadata = b"\xf3\x01" + (0x108301).to_bytes(4, "little") + b"\x05\x02xy\x00"
     records = (
         b"REDIS0014" + metadata + b"\x01\x01a\x01" + S + b"\xfc" + bytes(8) + metadata + b"\x00\x01b\x01v\xff"
@@ -194,7 +194,7 @@ def test_metadata_of_modules_do_not_stand_in_payloads() -> None:
         assert (second.string, second.expire_at_ms) == (b"v", 0)
 
 
-def test_what_a_node_of_ours_writes_is_cut() -> None:
+def test_a_shoal_rdb_file_is_split() -> None:
     writer = FileWriter(compress=False)
     data = b"".join(
         (
@@ -226,12 +226,12 @@ def test_what_a_node_of_ours_writes_is_cut() -> None:
         (b"REDIS0011\xf6", "opcode 246"),
     ],
 )
-def test_what_is_not_known_is_said(data: bytes, said: str) -> None:
+def test_unknown_encodings_are_reported(data: bytes, said: str) -> None:
     with pytest.raises(RdbError, match=said):
         cut(data + bytes(40))
 
 
-def test_what_follows_the_file_is_kept() -> None:
+def test_bytes_after_the_end_of_the_file_are_kept() -> None:
     """An AOF that begins with an RDB file."""
     cutter = Cutter()
     records = b"REDIS0011\xff"
@@ -242,7 +242,7 @@ def test_what_follows_the_file_is_kept() -> None:
 
 
 @pytest.mark.parametrize("piece_bytes", [1, 4096])
-def test_a_file_of_valkey_9_is_cut_as_it_is_read(piece_bytes: int) -> None:
+def test_a_valkey_9_file_is_split_into_payloads(piece_bytes: int) -> None:
     """Its hashes with deadlines have a type code that means something else in files of Redis."""
     field = b"\x01f\x01v" + (1 << 41).to_bytes(8, "little")
     importing = b"\xf3\x01j\x01\x05\x06"

@@ -32,13 +32,13 @@ def test_the_address_needs_the_token() -> None:
 
 
 @pytest.mark.parametrize("host", ["localhost:9", "127.0.0.1", "[::1]:8700", "127.0.0.2:1"])
-def test_names_of_this_machine_are_answered_as_a_tunnel_may_have_another_port(host: str) -> None:
+def test_local_host_names_are_accepted_on_any_port(host: str) -> None:
     access = AccessControl(None, False)
     assert status(access, ask(f"/{access.token}/", host=host)) is None
 
 
 @pytest.mark.parametrize("host", ["shoal.example:8700", "10.0.0.1:8700", "127.0.0.1.example", ""])
-def test_a_strangers_name_for_this_machine_is_refused(host: str) -> None:
+def test_a_foreign_host_header_is_rejected(host: str) -> None:
     access = AccessControl(None, False)
     assert status(access, ask(f"/{access.token}/", host=host)) == 403
 

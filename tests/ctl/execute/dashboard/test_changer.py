@@ -58,13 +58,11 @@ def stand_in(monkeypatch: pytest.MonkeyPatch) -> None:
         ("set-config", {"name": "--out=/x", "value": "-1"}, ["set-config", "--", "--out=/x", "-1"]),
     ],
 )
-def test_words_are_never_options_of_their_own(
-    verb: str, values: Mapping[str, str], expected: list[str]
-) -> None:
+def test_form_values_cannot_inject_options(verb: str, values: Mapping[str, str], expected: list[str]) -> None:
     assert args_of(verb, values) == (expected, "")
 
 
-def test_a_password_is_not_among_the_words() -> None:
+def test_a_password_is_not_among_the_arguments() -> None:
     values = {"name": "requirepass", "value": "secret"}
     assert args_of("set-config", values) == (["set-config", "--stdin", "--", "requirepass"], "secret")
 
@@ -73,12 +71,12 @@ FORBIDDEN = [("destroy", {}), ("reshard", {"out": "/x"}), ("call", {"": "FLUSHAL
 
 
 @pytest.mark.parametrize(("verb", "values"), FORBIDDEN)
-def test_nothing_else_can_be_asked_for(verb: str, values: Mapping[str, str]) -> None:
+def test_unsupported_verbs_and_values_are_rejected(verb: str, values: Mapping[str, str]) -> None:
     with pytest.raises(UsageError):
         args_of(verb, values)
 
 
-def test_how_to_get_in_is_passed_on_where_no_other_user_sees_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_credentials_are_hidden_from_other_users(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if name.startswith("SHOAL_")]:  # settings of the test run
         monkeypatch.delenv(name)
     monkeypatch.setenv("SHOAL_DIR", "elsewhere")
@@ -119,7 +117,7 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
 
 
 @pytest.mark.usefixtures("stand_in")
-async def test_a_change_that_ends_without_a_word_is_told_so(nursery: trio.Nursery, tmp_path: Path) -> None:
+async def test_a_change_that_exits_without_output_is_reported(nursery: trio.Nursery, tmp_path: Path) -> None:
     changer = Changer({}, nursery, tmp_path)
     changer.rollback()
     with trio.fail_after(60):

@@ -82,7 +82,7 @@ async def test_head_gets_no_body(nursery: trio.Nursery, path: bytes) -> None:
     assert bodies(rest) == [(200, b"GET /b x ")]
 
 
-async def test_what_is_no_request_is_refused_and_the_connection_ends(nursery: trio.Nursery) -> None:
+async def test_a_malformed_request_is_rejected_and_the_connection_closed(nursery: trio.Nursery) -> None:
     assert (await response_to(nursery, b"*1\r\n\r\n")).startswith(b"HTTP/1.1 400 ")
 
 
@@ -92,7 +92,7 @@ async def test_a_large_body_is_refused(nursery: trio.Nursery) -> None:
     assert (await response_to(nursery, sent)).startswith(b"HTTP/1.1 413 ")
 
 
-async def test_a_client_that_leaves_ends_its_connection_alone(nursery: trio.Nursery) -> None:
+async def test_a_client_disconnect_closes_only_its_connection(nursery: trio.Nursery) -> None:
     listeners = await listen("127.0.0.1", 0)
     nursery.start_soon(serve, listeners, answer)
     async with await trio.open_tcp_stream("127.0.0.1", port_of(listeners)) as leaving:

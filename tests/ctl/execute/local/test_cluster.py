@@ -57,13 +57,13 @@ async def test_starting_several_nodes_keeps_a_password_rotated_meanwhile(
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"format": 1}', '{"format": 1, "host": 5, "nodes": [{}]}'])
-def test_a_damaged_record_is_said_to_be(tmp_path: Path, text: str) -> None:
+def test_a_damaged_record_is_reported(tmp_path: Path, text: str) -> None:
     (tmp_path / "cluster.json").write_text(text)
     with pytest.raises(CtlError, match="damaged"):
         local.load(tmp_path)
 
 
-def test_a_record_of_the_future_is_refused(tmp_path: Path) -> None:
+def test_a_record_in_a_newer_format_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").write_text(json.dumps({"format": 99}))
     with pytest.raises(CtlError, match="format 99"):
         local.load(tmp_path)
@@ -76,7 +76,7 @@ def test_prepare_touches_no_directory_that_is_there(tmp_path: Path) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == ["7001"]
 
 
-def test_remove_leaves_what_is_not_its_own(tmp_path: Path) -> None:
+def test_remove_keeps_files_that_ctl_did_not_create(tmp_path: Path) -> None:
     directory, elsewhere = tmp_path / "c", tmp_path / "elsewhere"
     cluster = prepared(directory)
     (directory / "7000" / "dump.rdb").write_text("data")
@@ -140,7 +140,7 @@ JSON_LINE = '{"pid":%d,"role":"primary","timestamp":"1795242588023","level":"war
         ("Traceback:\nImportError: no x\n", "ImportError: no x"),
     ],
 )
-def test_the_last_words_of_a_log(tmp_path: Path, text: str, said: str) -> None:
+def test_the_last_message_of_a_log(tmp_path: Path, text: str, said: str) -> None:
     (tmp_path / "log").write_text(text)
     assert local.last_log_message(tmp_path / "log", 12) == said
 

@@ -21,7 +21,7 @@ from ctl.execute.local import forerunner
         ("", 0),
     ],
 )
-def test_only_who_starts_nodes_begins_it(
+def test_only_verbs_that_start_nodes_start_the_forking_process(
     monkeypatch: pytest.MonkeyPatch, command_line: str, times: int
 ) -> None:
     begun: list[object] = []

@@ -24,7 +24,7 @@ def cluster(tmp_path: Path, free_run: Any, monkeypatch: pytest.MonkeyPatch) -> L
     return local.prepare(tmp_path / "c", "127.0.0.1", [port], ("server",), directives, Credentials())
 
 
-async def test_a_new_node_has_the_directives_of_the_others_and_its_own_places(cluster: LocalCluster) -> None:
+async def test_a_new_node_copies_directives_but_has_its_own_port_and_paths(cluster: LocalCluster) -> None:
     first = cluster.nodes[0].port
     port = local_growth.next_port(cluster)
     assert port > first
@@ -41,7 +41,7 @@ async def test_a_new_node_has_the_directives_of_the_others_and_its_own_places(cl
     assert local.load(cluster.directory) == smaller
 
 
-async def test_a_node_that_is_not_there_is_not_ended(cluster: LocalCluster) -> None:
+async def test_ending_an_unknown_node_does_nothing(cluster: LocalCluster) -> None:
     assert await local_growth.end_node(cluster, 1, remove=True) == cluster
 
 

@@ -26,7 +26,7 @@ def test_a_log_not_written_yet_is_empty(tmp_path: Path) -> None:
     assert tail(tmp_path / "none", 5) == ([], 0)
 
 
-async def test_lines_are_followed_whole_and_after_truncation(
+async def test_complete_lines_are_followed_also_after_truncation(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     path = tmp_path / "log"

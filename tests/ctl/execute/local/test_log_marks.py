@@ -11,7 +11,7 @@ from ctl.execute.local.log_marks import LogMarks
 WON = "1:S 18 Dec 2026 17:38:09.{:03} * Failover election won: I'm the new master.\n"
 
 
-def test_each_line_is_read_once_and_whole(tmp_path: Path) -> None:
+def test_each_complete_line_is_read_once(tmp_path: Path) -> None:
     log = tmp_path / "node.log"
     cluster: Any = SimpleNamespace(
         nodes=[SimpleNamespace(port=7000)], address=lambda _: "a:7000", log_path=lambda _: log

@@ -39,7 +39,7 @@ def test_options_and_arguments_become_directives() -> None:
         ([], ["--cluster-enabled", "no"], "Leave it out"),
     ],
 )
-def test_what_is_refused(options: list[str], arguments: list[str], said: str) -> None:
+def test_invalid_directives_are_rejected(options: list[str], arguments: list[str], said: str) -> None:
     with pytest.raises(UsageError) as caught:
         parse_options(options, arguments)
     assert said in f"{caught.value.text} {caught.value.hint}"
@@ -63,7 +63,7 @@ def test_each_node_has_ports_of_its_own() -> None:
     assert shifted(given, 2) == [("metrics-port", "9123"), *given[1:]]
 
 
-def test_an_empty_value_is_an_empty_word() -> None:
+def test_an_empty_value_is_an_empty_argument() -> None:
     assert 'save ""' in render("127.0.0.1", 7000, Path("/tmp/7000"), [("save", "")]).splitlines()
 
 
@@ -77,13 +77,13 @@ def test_an_empty_value_is_an_empty_word() -> None:
         ("# no comment", '"# no comment"'),
     ],
 )
-def test_a_password_is_one_word_whatever_is_in_it(given: str, written: str) -> None:
+def test_a_password_is_always_a_single_argument(given: str, written: str) -> None:
     expected = [("requirepass", written)]
     assert parse_options([f"requirepass={given}"], []) == expected
     assert parse_options([], ["--requirepass", given]) == expected
 
 
-def test_what_was_edited_counts_beside_what_the_node_adds() -> None:
+def test_manual_edits_are_merged_with_rewritten_directives() -> None:
     edited = (
         "port 7000\nmaxmemory 2gb\nsave 60 1\nsave 9 9\nuser bob on +get\nuser carl on\nreplicaof a 1\n"
         "timeout 5\n"
@@ -108,11 +108,11 @@ def test_what_was_edited_counts_beside_what_the_node_adds() -> None:
     ]
 
 
-def test_a_size_is_the_same_in_other_words() -> None:
+def test_sizes_in_different_units_compare_equal() -> None:
     assert reconciled("maxmemory 1048576\n", "maxmemory 1mb\n") == ("maxmemory 1mb\n", [])
 
 
-def test_the_default_user_is_not_written_down_unless_it_says_something() -> None:
+def test_the_default_user_is_written_only_if_customized() -> None:
     usual = "user default on nopass sanitize-payload ~* &* alldbs +@all"
     assert without_usual_user("port 1\n", f"port 1\n{usual}\nuser bob on\n") == "port 1\nuser bob on\n"
     for before, line in (("", "user default on #aa ~* &* +@all"), (f"{usual}\n", usual)):
@@ -120,7 +120,7 @@ def test_the_default_user_is_not_written_down_unless_it_says_something() -> None
 
 
 @pytest.mark.parametrize("home", ["/srv/a", '/srv/a "b"'])
-def test_the_file_of_a_copied_node_speaks_of_the_copy_alone(home: str) -> None:
+def test_the_config_of_a_copied_node_refers_only_to_the_copy(home: str) -> None:
     announced, acl = ("cluster-announce-hostname", "one.example"), quoted(f"{home}/users.acl")
     text = render("127.0.0.2", 7000, Path(home, "7000"), [announced, ("aclfile", acl)])
     old, new = Address("127.0.0.2", 7000), Address("127.0.0.1", 7100)

@@ -32,7 +32,7 @@ def test_names_are_those_of_the_configuration() -> None:
     assert users_file(Path("/home"), []) is None
 
 
-def test_users_are_put_into_other_words_in_place(tmp_path: Path) -> None:
+def test_user_rules_are_translated_in_place(tmp_path: Path) -> None:
     path = tmp_path / "users.acl"
     path.write_text("user default on nopass ~* &* alldbs +@all\n")
     path.chmod(0o600)

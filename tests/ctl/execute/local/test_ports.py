@@ -20,7 +20,7 @@ def listening(port: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("offset", [0, ports.BUS_OFFSET])
-def test_the_default_run_moves_on_when_a_port_or_its_bus_port_is_taken(
+def test_default_ports_shift_when_a_port_or_its_bus_port_is_taken(
     offset: int, free_port: Callable[[], int]
 ) -> None:
     base = free_port()
@@ -32,7 +32,7 @@ def test_the_default_run_moves_on_when_a_port_or_its_bus_port_is_taken(
     assert chosen > base
 
 
-def test_a_run_asked_for_that_is_taken_is_refused(free_port: Callable[[], int]) -> None:
+def test_a_requested_port_range_that_is_taken_is_rejected(free_port: Callable[[], int]) -> None:
     base = free_port()
     with listening(base), pytest.raises(CtlError, match=f"in use: {base}"):
         ports.choose_base_port("127.0.0.1", base, 1, ports.CLUSTER)

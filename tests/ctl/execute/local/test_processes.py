@@ -98,7 +98,7 @@ for _ in range(names.count(b"\\0") - 1):
 """
 
 
-async def test_forks_begin_when_they_are_noted_down(tmp_path: Path) -> None:
+async def test_forks_start_once_they_are_recorded(tmp_path: Path) -> None:
     with spawn_forks(begin([sys.executable, "-c", FORKING]), NODES, tmp_path / "log") as processes:
         assert all(map(is_running, processes))
     assert len(processes) == 2
@@ -106,7 +106,7 @@ async def test_forks_begin_when_they_are_noted_down(tmp_path: Path) -> None:
     assert await terminate(processes, timeout_s=10, kill=True) == []
 
 
-async def test_forks_end_when_they_were_not_noted_down(tmp_path: Path) -> None:
+async def test_forks_exit_unless_they_were_recorded(tmp_path: Path) -> None:
     recorded: list[Process] = []
 
     def start_and_stop() -> None:
@@ -121,7 +121,7 @@ async def test_forks_end_when_they_were_not_noted_down(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("memory", [True, False])
-def test_a_program_that_cannot_fork_has_no_processes_and_its_complaint_is_kept(
+def test_a_failed_fork_yields_no_processes_and_logs_its_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, memory: bool
 ) -> None:
     """A Python that was built for old systems, as conda-forge's is, has no files in memory."""

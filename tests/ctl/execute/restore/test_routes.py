@@ -49,7 +49,7 @@ def made(clusters: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[[Answering]
     return make
 
 
-async def test_each_goes_to_the_owner_of_its_slot_and_answers_keep_their_order(made: Any) -> None:
+async def test_commands_go_to_slot_owners_and_replies_keep_their_order(made: Any) -> None:
     routes, nodes = made(lambda node, commands: [b"%d" % node.port for _ in commands])
     answers = await routes.send([16383, 0, 6000, 1], [("A",), ("B",), ("C",), ("D",)])
     assert [answer.reply for answer in answers] == [b"7002", b"7000", b"7001", b"7000"]
@@ -77,7 +77,7 @@ async def test_ask_is_followed_once(made: Any) -> None:
     assert routes.owner(5).port == 7000
 
 
-async def test_what_passes_is_waited_for(made: Any, autojump_clock: object) -> None:
+async def test_transient_errors_are_retried(made: Any, autojump_clock: object) -> None:
     replies: list[Reply] = [
         ReplyError("TRYAGAIN x"),
         ReplyError("LOADING x"),
@@ -89,7 +89,7 @@ async def test_what_passes_is_waited_for(made: Any, autojump_clock: object) -> N
     assert (answer.reply, answer.again) == (b"OK", False)
 
 
-async def test_a_lost_link_is_told_and_the_command_sent_again(made: Any, autojump_clock: object) -> None:
+async def test_a_lost_link_is_reported_and_the_command_resent(made: Any, autojump_clock: object) -> None:
     lost = [True]
 
     def answer(_node: Address, commands: Sequence[Any]) -> list[Reply]:
@@ -103,7 +103,7 @@ async def test_a_lost_link_is_told_and_the_command_sent_again(made: Any, autojum
     assert (answer_.reply, answer_.again) == (b"OK", True)
 
 
-async def test_what_may_not_be_sent_twice_is_not(made: Any, autojump_clock: object) -> None:
+async def test_a_non_idempotent_command_is_not_resent(made: Any, autojump_clock: object) -> None:
     def answer(_node: Address, _commands: Sequence[Any]) -> list[Reply]:
         raise ConnectionLost("there", "closed the connection")
 
@@ -113,7 +113,7 @@ async def test_what_may_not_be_sent_twice_is_not(made: Any, autojump_clock: obje
     assert len(nodes.asked) == 1
 
 
-async def test_nor_if_the_link_is_lost_after_ask(made: Any, autojump_clock: object) -> None:
+async def test_a_non_idempotent_command_is_not_resent_after_ask(made: Any, autojump_clock: object) -> None:
     def answer(node: Address, _commands: Sequence[Any]) -> list[Reply]:
         if node.port == 7000:
             return [ReplyError("ASK 5 10.0.0.2:7001")]
@@ -125,14 +125,14 @@ async def test_nor_if_the_link_is_lost_after_ask(made: Any, autojump_clock: obje
     assert nodes.asked == [(7000, ["INCR"]), (7001, ["ASKING"]), (7001, ["INCR"])]
 
 
-async def test_patience_ends(made: Any, autojump_clock: object) -> None:
+async def test_retries_time_out(made: Any, autojump_clock: object) -> None:
     routes, nodes = made(lambda _node, commands: [ReplyError("LOADING x") for _ in commands])
     with pytest.raises(UnreachableError, match="LOADING"):
         await routes.send([5], [("A",)])
     assert 10 < len(nodes.asked) < 40
 
 
-async def test_other_errors_are_answers(made: Any) -> None:
+async def test_other_errors_are_returned_as_replies(made: Any) -> None:
     routes, _ = made(lambda _node, commands: [ReplyError("BUSYKEY x") for _ in commands])
     [answer] = await routes.send([5], [("A",)])
     assert isinstance(answer.reply, ReplyError)

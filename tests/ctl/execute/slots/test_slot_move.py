@@ -96,7 +96,7 @@ async def test_a_large_key_is_a_batch_of_its_own(three: Any, monkeypatch: pytest
     assert [each.keys for each in reports if each.size_bytes > 200_000] == [1]
 
 
-async def test_a_copy_that_a_cut_off_move_left_is_replaced_when_that_is_known(three: Any) -> None:
+async def test_a_copy_left_by_an_interrupted_move_is_replaced_on_resume(three: Any) -> None:
     """Between the target's answer and the deletion at the source, the key is on both sides."""
     route, nodes = await ends(three)
     slot = SLOTS[0]
@@ -119,7 +119,7 @@ async def test_a_copy_that_a_cut_off_move_left_is_replaced_when_that_is_known(th
     assert await three.values(route.target, keys) == keys
 
 
-async def test_who_does_not_answer_ends_it(three: Any, free_port: Any) -> None:
+async def test_an_unresponsive_node_stops_the_move(three: Any, free_port: Any) -> None:
     route, nodes = await ends(three)
     gone = Route(
         route.source_id, route.source, route.target_id, Address("127.0.0.1", free_port()), route.reach
@@ -130,7 +130,7 @@ async def test_who_does_not_answer_ends_it(three: Any, free_port: Any) -> None:
     assert caught.value.status == 3
 
 
-async def test_the_guard_is_asked_before_anything_is_changed(three: Any) -> None:
+async def test_the_lock_is_checked_before_any_change(three: Any) -> None:
     route, nodes = await ends(three)
 
     def refuse() -> None:
@@ -144,7 +144,7 @@ async def test_the_guard_is_asked_before_anything_is_changed(three: Any) -> None
         assert b"[" not in nodes_text
 
 
-async def test_a_map_that_does_not_come_is_named(three: Any) -> None:
+async def test_a_slot_map_that_does_not_converge_is_reported(three: Any) -> None:
     _, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match="does not know the new owner of slot 100 yet"):

@@ -50,6 +50,6 @@ def test_without_a_schedule_none_is_too_old(clusters: Any) -> None:
     assert not list(old_backup(Inspection(cluster(clusters, 99 * DAY_S, max_age_s=0))))
 
 
-def test_nodes_that_could_know_of_one_and_do_not_are_a_hint(clusters: Any) -> None:
+def test_nodes_without_a_backup_record_give_a_hint(clusters: Any) -> None:
     assert [found.severity for found in no_backup(Inspection(cluster(clusters, None)))] == ["info"]
     assert not list(no_backup(Inspection(cluster(clusters))))  # of servers that have no such field

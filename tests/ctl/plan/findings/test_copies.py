@@ -7,14 +7,14 @@ from typing import Any
 from ctl.plan.check import check
 
 
-def test_a_copy_is_an_error_and_nothing_else_is_asked_of_it(clusters: Any) -> None:
+def test_a_copy_is_an_error_and_suppresses_other_findings(clusters: Any) -> None:
     info = {"cluster_copy_of": "10.0.0.9:7000", "cluster_state": "fail"}
     found = check(clusters.build(clusters.node("a", slots="0-5460", info=info)))
     assert [(each.severity, each.code) for each in found] == [("error", "copy")]
     assert found[0].text == "10.0.0.1:7000 is a copy of 10.0.0.9:7000, and refuses all clients"
 
 
-def test_a_cluster_tells_which_copies_it_refused(clusters: Any) -> None:
+def test_a_cluster_reports_the_copies_that_it_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     for number, spec in enumerate(specs[1:]):
         spec.info[f"cluster_refused_copy{number}"] = (

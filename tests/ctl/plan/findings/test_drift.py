@@ -48,7 +48,7 @@ def test_passwords_are_never_shown(clusters: Any) -> None:
     assert "requirepass differs on 10.0.0.3:7002" in found.text
 
 
-def test_an_old_name_is_not_told_beside_the_new_one(clusters: Any) -> None:
+def test_a_directive_alias_is_not_reported_twice(clusters: Any) -> None:
     one = {"cluster-slave-no-failover": "no", "cluster-replica-no-failover": "no"}
     other = dict.fromkeys(one, "yes")
     found = list(drift.config_drift(configured(clusters, a=one, b=one, c=other)))
@@ -62,7 +62,7 @@ def test_servers_of_other_versions_are_not_compared(clusters: Any) -> None:
     assert list(drift.config_drift(Inspection(clusters.build(*specs), facts))) == []
 
 
-def test_functions_and_users_missing_or_otherwise(clusters: Any) -> None:
+def test_missing_or_differing_functions_and_users(clusters: Any) -> None:
     facts = {
         clusters.node_id("a"): NodeFacts(functions={"lib": "1"}, users={"default": "1", "bob": "x"}),
         clusters.node_id("b"): NodeFacts(functions={"lib": "1"}, users={"default": "1"}),

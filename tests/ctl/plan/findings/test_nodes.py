@@ -8,7 +8,7 @@ from ctl.inspection import Inspection
 from ctl.plan.findings import nodes
 
 
-def test_a_handshake_is_told(clusters: Any) -> None:
+def test_a_handshake_is_reported(clusters: Any) -> None:
     edit = {("a", "z"): {"flags": {"handshake"}}}
     [found] = nodes.handshakes(Inspection(clusters.build(*clusters.three_shards(), edit=edit)))
     assert (found.severity, found.text) == ("info", "10.0.0.1:7000 is in a handshake with 10.0.0.6:7005")

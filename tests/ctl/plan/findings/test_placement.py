@@ -15,7 +15,7 @@ def in_zones(clusters: Any, **zones: str) -> Inspection:
     return Inspection(clusters.build(*clusters.three_shards()), facts)
 
 
-def test_nothing_is_said_where_no_zone_is_told(clusters: Any) -> None:
+def test_no_finding_without_zones(clusters: Any) -> None:
     assert list(placement.shared_zones(in_zones(clusters))) == []
     assert list(placement.shared_zones(in_zones(clusters, a="", x=""))) == []
 
@@ -37,7 +37,7 @@ def test_a_replica_elsewhere_makes_it_an_info(clusters: Any) -> None:
     assert "10.0.0.9:7006 is elsewhere" in found.explanation
 
 
-def test_a_zone_with_the_majority_is_named_and_a_way_out(clusters: Any) -> None:
+def test_a_zone_with_the_majority_is_reported_with_a_remedy(clusters: Any) -> None:
     found = list(placement.shared_zones(in_zones(clusters, a="z1", b="z1", c="z2", x="z3", y="z3", z="z1")))
     assert [each.code for each in found] == ["majority-in-one-zone"]
     assert found[0].action == "ctl cluster failover 10.0.0.4:7003"

@@ -34,7 +34,7 @@ def test_a_little_lag_and_a_first_copy_are_normal(
     assert lag(clusters, offset, silent_s, state) == []
 
 
-def test_a_link_that_never_was_is_told(clusters: Any) -> None:
+def test_a_link_that_was_never_up_is_reported(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[3].info |= {"master_link_status": "down", "master_link_down_since_seconds": "-1"}
     specs[4].info |= {"master_link_status": "down", "master_link_down_since_seconds": "12"}

@@ -12,7 +12,7 @@ def held(clusters: Any, **counts: dict[int, int]) -> dict[str, NodeFacts]:
     return {clusters.node_id(name): NodeFacts(slot_keys=by_slot) for name, by_slot in counts.items()}
 
 
-def test_uncovered_slots_tell_whether_keys_are_left(clusters: Any) -> None:
+def test_uncovered_slots_report_remaining_keys(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].slots = "5461-10000"
     inspection = Inspection(clusters.build(*specs), held(clusters, c={10001: 3}))
@@ -54,7 +54,7 @@ def test_a_slot_open_at_one_end_says_which(clusters: Any) -> None:
     ]
 
 
-def test_a_slot_migrating_to_a_node_that_nobody_knows_is_told_by_its_id(clusters: Any) -> None:
+def test_a_slot_migrating_to_an_unknown_node_is_reported_with_its_id(clusters: Any) -> None:
     edit = {("a", "a"): {"migrating": {7: "f" * 40}}}
     [found] = slots.open_slots(Inspection(clusters.build(*clusters.three_shards(), edit=edit)))
     assert "from 10.0.0.1:7000 to ffffffff migrating" in found.text
@@ -75,7 +75,7 @@ def test_keys_at_the_target_of_an_open_slot_are_no_strays(clusters: Any) -> None
     assert list(slots.foreign_keys(Inspection(snapshot, held(clusters, b={7: 2})))) == []
 
 
-def test_atomic_migrations_are_told_once_and_warned_of_when_an_end_is_gone(clusters: Any) -> None:
+def test_atomic_migrations_are_reported_once_and_warn_if_a_peer_is_gone(clusters: Any) -> None:
     a, b = clusters.node_id("a"), clusters.node_id("b")
     job = SlotMigration("j1", "export", "7-8", a, b, "snapshotting", "")
     done = SlotMigration("j0", "export", "1-2", a, b, "success", "")
@@ -89,7 +89,7 @@ def test_atomic_migrations_are_told_once_and_warned_of_when_an_end_is_gone(clust
     assert "CANCELSLOTMIGRATIONS" in found.action
 
 
-def test_a_replica_does_not_tell_of_migrations(clusters: Any) -> None:
+def test_migrations_on_replicas_are_not_reported(clusters: Any) -> None:
     """It knows of that of its primary, without the ends."""
     job = SlotMigration("1", "import", "5", "", "", "occurring-on-primary", "")
     facts = {clusters.node_id("x"): NodeFacts(migrations=(job,))}

@@ -53,17 +53,17 @@ def test_a_failed_primary_is_not_said_to_be_replaced_by_it(clusters: Any) -> Non
     )
 
 
-def test_one_that_has_copied_all_data_since(clusters: Any) -> None:
+def test_a_replica_that_has_fully_resynced_since(clusters: Any) -> None:
     [found] = findings_of(clusters, server_name="shoal", unexpected_error_replies="2")
     assert found == ("info", "stream-error", "10.0.0.4:7003 could not apply 2 commands since it started", "")
 
 
 @pytest.mark.parametrize("name", [{}, {"server_name": "valkey"}])
-def test_servers_that_go_on_without_a_command(clusters: Any, name: dict[str, str]) -> None:
+def test_servers_that_skipped_a_replicated_command(clusters: Any, name: dict[str, str]) -> None:
     [(severity, _, text, action)] = findings_of(clusters, **name, unexpected_error_replies="1")
     assert (severity, text) == ("warning", "10.0.0.4:7003 has skipped 1 command that it could not apply")
     assert "dump.rdb" in action
 
 
-def test_nothing_is_said_of_a_healthy_one(clusters: Any) -> None:
+def test_a_healthy_replica_has_no_findings(clusters: Any) -> None:
     assert findings_of(clusters, server_name="shoal", unexpected_error_replies="0") == []

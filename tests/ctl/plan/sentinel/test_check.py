@@ -16,7 +16,7 @@ def codes(watched: Any, **what: Any) -> set[str]:
     return {finding.code for finding in check(watched(**what).build())}
 
 
-def test_what_is_well_has_no_findings(watched: Any) -> None:
+def test_a_healthy_deployment_has_no_findings(watched: Any) -> None:
     snapshot = watched().build()
     assert check(snapshot) == []
     assert unmet_condition(snapshot, servers=3, sentinels=3) is None
@@ -60,7 +60,7 @@ def test_a_fault_is_found_and_waited_for(watched: Any, what: Any, code: str, mis
         ({number: {"quorum_problem": "NOQUORUM"} for number in range(3)}, "ctl sentinel failover"),
     ],
 )
-def test_who_is_to_replace_a_primary_depends_on_how_many_sentinels_are_left(
+def test_failover_advice_depends_on_the_remaining_sentinels(
     watched: Any, sentinels: Any, action: str
 ) -> None:
     """Those that are left may not have noticed yet that others are gone."""
@@ -68,7 +68,7 @@ def test_who_is_to_replace_a_primary_depends_on_how_many_sentinels_are_left(
     assert findings["no-primary"].action == action
 
 
-def test_what_is_too_few(watched: Any) -> None:
+def test_too_few_replicas_or_sentinels(watched: Any) -> None:
     one = [Address("10.0.0.1", 26379)]
     assert codes(watched, addresses=one) == {"few-sentinels"}
     assert codes(watched, servers=[Address("10.0.0.1", 6379)]) == {"no-replica"}

@@ -29,7 +29,7 @@ def test_a_replica_and_a_sentinel_may_leave(watched: Any) -> None:
         ("10.0.0.1:26379", "is needed: 2 sentinels have to agree", EXIT_FAILED),
     ],
 )
-def test_who_is_needed_stays(watched: Any, name: str, said: str, status: int) -> None:
+def test_a_required_member_cannot_be_removed(watched: Any, name: str, said: str, status: int) -> None:
     snapshot = watched(sentinels={2: None}).build()
     with pytest.raises(PlanError, match=said) as caught:
         plan_removal(snapshot, name)
@@ -46,7 +46,7 @@ def test_who_is_needed_stays(watched: Any, name: str, said: str, status: int) ->
         (f"run_id:{'1' * 40}", "is already one of the servers"),
     ],
 )
-def test_who_has_something_to_lose_becomes_no_replica(watched: Any, info: str, said: str) -> None:
+def test_a_server_with_data_cannot_become_a_replica(watched: Any, info: str, said: str) -> None:
     with pytest.raises(PlanError, match=said):
         require_unused(watched().build(), Address("10.0.0.9", 6379), info)
 
