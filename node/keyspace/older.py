@@ -14,11 +14,10 @@ from __future__ import annotations
 
 import re
 
-import hiredis
-
 from node.rdb.primitives import FieldExpiry
 from node.rdb.value import dump_payload, load_payload
 from node.resp.encode import command
+from node.resp.request import RequestParser
 
 _NEW_TYPES = (b"\x1a", b"\x1b")  # the first byte of a stream payload in a newer format
 _NEW = re.compile(rb"\n(?:(?i:xnack|xcfgset|xidmprecord|idmp)\r|[\x1a\x1b])")
@@ -41,14 +40,8 @@ def encoded_for_older(data: bytes) -> bytes:
     """Like `known_to_older`, for a sequence of encoded commands."""
     if _NEW.search(data) is None:
         return data
-    reader = hiredis.Reader()
-    reader.feed(data)
-    told = []
-    while (argv := reader.gets()) is not False:
-        assert isinstance(argv, list)
-        known = known_to_older(argv)
-        told.append(b"" if known is None else command(known))
-    return b"".join(told)
+    known = map(known_to_older, RequestParser(len(data)).feed(data))
+    return b"".join(command(argv) for argv in known if argv is not None)
 
 
 def _claimed(argv: list[bytes]) -> list[bytes]:

@@ -18,12 +18,12 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, NoReturn
 
-import hiredis
 import trio
 
 from node.base.errors import CommandError
@@ -161,12 +161,11 @@ class Debugger:
 
     async def _relay(self, debugged: _Debugged, stream: trio.SocketStream) -> bytes:
         """Relays until the script has ended; returns the last output for its client."""
-        reader = hiredis.Reader()
+        parser = RequestParser(sys.maxsize)
         changes: list[Change] = []
         with suppress(trio.BrokenResourceError):
             async for data in stream:
-                reader.feed(bytes(data))
-                while told := reader.gets():
+                for told in parser.feed(bytes(data)):
                     if told[0] == b"change":
                         changes.append((int(told[1]), told[2:]))
                     elif told[0] == b"stop":
@@ -204,13 +203,13 @@ class Debugger:
     # In the child
 
     def _work(self, debugged: _Debugged, link: socket.socket) -> None:
-        reader = hiredis.Reader()
+        parser = RequestParser(sys.maxsize)
 
         def converse(reply: bytes) -> list[bytes]:
             link.sendall(command([b"stop", reply]))
-            while not (request := reader.gets()):
-                reader.feed(link.recv(_READ_BYTES) or _end())
-            return list(request)
+            while not (requests := parser.feed(link.recv(_READ_BYTES) or _end())):
+                pass
+            return requests[0]  # the node sends one for each stop
 
         def tell(db_index: int, commands: bytes) -> None:
             for argv in RequestParser().feed(commands) if debugged.keeps else ():
