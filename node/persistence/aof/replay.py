@@ -29,7 +29,7 @@ from typing import NamedTuple
 
 import trio
 
-from node.aof.scan import AofFormatError, Batch, Request, Scanner, ends_in_zeros
+from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
 from node.keyspace.changes import Changes
@@ -39,17 +39,16 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
+from node.persistence.aof.runner import Runner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.loading import Loading
 from node.persistence.rdb import LoadError, RdbLoader, no_collections, tell_left_out
 from node.rdb.errors import RdbError
 from node.rdb.file import is_rdb
-from node.registry.command import Command
 from node.registry.foreign import is_foreign
 
 BLOCK_BYTES = 256 * 1024
 SLICE_S = 0.005
-_LOOK_EVERY = 64
 _COMPLAINTS_MAX = 10
 _WAY_OUT = "Load the file with the server that wrote it, or a newer one."
 
@@ -85,6 +84,7 @@ class Replay:
     ) -> None:
         self._client = client
         self._dispatch = dispatch
+        self._runner = Runner(client, dispatch)
         self._changes = changes
         self._policy = policy
         self._log = log
@@ -98,7 +98,6 @@ class Replay:
         self._complaints = 0
         self._slice_end_s = math.inf if at_once else 0.0
         self._read_bytes = 0
-        self.commands = 0
 
     async def load(self, paths: Iterable[str], cut_torn_tail: bool) -> None:
         """Loads the files in order, and cuts a torn tail off the last one if allowed. Raises AofError.
@@ -171,32 +170,30 @@ class Replay:
             self._policy.expires = False  # a role change may have turned it on
             self._slice_end_s = time.monotonic() + SLICE_S
 
-    async def run(self, path: str, batch: Batch, start: int, commands: list[Request]) -> None:
-        """Runs commands; `start` is the index of the first one in its batch. Raises AofError."""
+    async def run(self, path: str, batch: Batch, end: int) -> None:
+        """Runs the batch up to the file offset `end`. Raises AofError."""
+        at, size = 0, end - batch.offset
         self._policy.obeys = True
         try:
-            for index, argv in enumerate(commands):
-                if not index % _LOOK_EVERY:
-                    await self.breathe()
-                reply = self._dispatch.execute(self._client, argv)
-                if reply[:1] == b"-":
-                    self._refused(path, batch, start + index, self._client.last_command, argv, reply[1:-2])
+            while at < size:
+                await self.breathe()
+                at, failed = self._runner.run(batch.data, at, size)
+                if failed is not None:
+                    start, name, text = failed
+                    self._refused(path, batch.offset + start, name, text)
         finally:
             self._policy.obeys = False
-        self.commands += len(commands)
 
-    def _refused(
-        self, path: str, batch: Batch, index: int, command: Command | None, argv: Request, text: bytes
-    ) -> None:
+    def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""
+        command = self._client.last_command
         must_end = self._panics or is_foreign(command, text)
         self._complaints += 1
         self._stats.unexpected_error_replies += 1
         if self._complaints > _COMPLAINTS_MAX and not must_end:
             return
-        name, reason = (each.decode("utf-8", "backslashreplace") for each in (argv[0], text))
-        offset = batch.offset_of(max(index, 0))
-        if self._dispatch.table.lookup_declared(argv[0]) is None:
+        name, reason = (each.decode("utf-8", "backslashreplace") for each in (sent_name, text))
+        if self._dispatch.table.lookup_declared(sent_name) is None:
             raise AofError(
                 f"Unknown command '{name}' reading the append only file {path} at offset {offset}. {_WAY_OUT}"
             )
@@ -237,8 +234,7 @@ class _FileReading:
         self._rdb: RdbLoader | None = None
         self._fed_bytes = 0
         self._head = b""
-        self._held: list[Request] | None = None  # the commands of the open transaction
-        self._held_from: tuple[Batch, int] | None = None  # batch and index of its MULTI
+        self._held: list[Batch] = []  # the open transaction, from its MULTI on
         self._damage: AofFormatError | None = None
 
     async def feed(self, block: bytes) -> None:
@@ -260,7 +256,7 @@ class _FileReading:
             try:
                 for item in self._scanner.feed(block):
                     if type(item) is Batch:
-                        await self._run(item)
+                        await self._run(item, self._scanner.multi_at)
             except AofFormatError as bad:
                 self._damage = bad
 
@@ -281,31 +277,17 @@ class _FileReading:
     def _bad_rdb(self, bad: RdbError) -> AofError:
         return AofError(f"Error reading the RDB part of the append only file {self._path}: {bad}")
 
-    async def _run(self, batch: Batch) -> None:
-        """Runs the batch, but holds back the commands of a transaction that is still open."""
-        commands = batch.commands
-        start = 0
-        for index, argv in enumerate(commands):
-            if len(argv) != 1:
-                continue
-            word = argv[0].upper()
-            if word == b"MULTI" and self._held is None:
-                await self._hold_or_run(batch, start, index)
-                self._held, self._held_from = [], (batch, index)
-                start = index + 1
-            elif word == b"EXEC" and self._held is not None:
-                await self._hold_or_run(batch, start, index)
-                held, self._held = self._held, None
-                await self._replay.run(self._path, batch, index - len(held), held)
-                start = index + 1
-        await self._hold_or_run(batch, start, len(commands))
-
-    async def _hold_or_run(self, batch: Batch, start: int, end: int) -> None:
-        commands = batch.commands[start:end]
-        if self._held is not None:
-            self._held += commands
-        elif commands:
-            await self._replay.run(self._path, batch, start, commands)
+    async def _run(self, batch: Batch, multi_at: int | None) -> None:
+        """Runs the batch, but holds back the transaction that is still open, which starts at `multi_at`."""
+        end = batch.end if multi_at is None else multi_at
+        if end > batch.offset:
+            for held in self._held:
+                await self._replay.run(self._path, held, held.end)
+            self._held.clear()
+            await self._replay.run(self._path, batch, end)
+            batch = Batch(end, batch.data[end - batch.offset :])
+        if batch.data:
+            self._held.append(batch)
 
     async def end(self) -> TornTail | None:
         """Returns None if the file is intact. Raises AofError."""
@@ -330,9 +312,8 @@ class _FileReading:
                 f"{self._damage.offset}. Run 'shoal-node check-aof' for details; with --salvage it "
                 "keeps everything before the damage."
             )
-        if self._held is not None and self._held_from is not None:
-            batch, index = self._held_from
-            return TornTail(batch.offset_of(index), scanner.offset)
+        if scanner.multi_at is not None:
+            return TornTail(scanner.multi_at, scanner.offset)
         return TornTail(scanner.offset, scanner.offset) if scanner.rest else None
 
     def _end_rdb(self, rdb: RdbLoader) -> None:

@@ -73,6 +73,8 @@ def test_a_cut_command_is_what_is_left() -> None:
         (b"*1\r\n:5\r\n", 4),
         (b"*1\r\n*1\r\n$1\r\na\r\n", 4),
         (b"*1\r\n$-1\r\n", 4),
+        (b"*1\r\n$01\r\na\r\n", 4),
+        (b"*2\r\n$1\r\nabc$1\r\nd\r\n", 9),
         (b"*1\r\n$3\r\nabcd\r\n", 11),
         (b"*11111111111111111111111111111111111111", 0),
         (b"\0\0\0\0", 0),

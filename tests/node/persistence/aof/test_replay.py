@@ -90,6 +90,21 @@ async def test_a_transaction_without_its_end_is_cut_off_from_its_beginning(
     assert (aof / "a.1").read_bytes().startswith(good)
 
 
+async def test_a_transaction_may_span_blocks_and_annotations(
+    make_node: Callable[..., Node], pack: Pack, tmp_path: Path
+) -> None:
+    unit = pack("MULTI") + (pack("APPEND", "a", "x" * 1000) * 200 + b"#TS:1\r\n") * 3
+    whole = (pack("INCR", "n") + unit + pack("EXEC")) * 2
+    aof = _manifest(tmp_path, ("a.1", whole + unit))
+    node = make_node(appendonly=True, appendfilename="a")
+    await load_data(node)
+    assert (_value(node, b"n"), len(_value(node, b"a"))) == (2, 1_200_000)
+    assert (aof / "a.1").read_bytes() == whole
+    node.aof.close()
+    _manifest(tmp_path, ("a.1", unit + pack("NOSUCH") + b"#TS:2\r\n" + pack("EXEC")))
+    assert f"at offset {len(unit)}." in await _refused(make_node, tmp_path)
+
+
 @pytest.mark.parametrize("torn", [b"*", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$5\r\nab", b"*1\r\n$5\r\nMULTI\r\n"])
 async def test_a_torn_tail_is_refused_with_its_offset_where_that_is_wanted(
     make_node: Callable[..., Node], pack: Pack, tmp_path: Path, torn: bytes
