@@ -159,3 +159,19 @@ COMMAND DOCS nosuch
 @pytest.mark.parametrize("script", [CONNECTION, CLIENT, SERVER, COMMAND])
 def test_same_replies(script, protocol, run_script):
     run_script(script, protocol)
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        *(f"{name} d {{}} a b" for name in ("ZDIFFSTORE", "ZUNIONSTORE", "ZINTERSTORE")),
+        *(f"{name} {{}} a b" for name in ("ZDIFF", "ZUNION", "ZINTER", "ZINTERCARD", "SINTERCARD")),
+        *(f"{name} s {{}} a b" for name in ("EVAL", "EVAL_RO", "EVALSHA", "EVALSHA_RO", "FCALL", "FCALL_RO")),
+        *("LMPOP {} a LEFT", "BLMPOP 0 {} a LEFT", "ZMPOP {} a MIN", "BZMPOP 0 {} a MIN"),
+        "MSETEX {} a 1 b 2",
+    ],
+)
+def test_getkeys_checks_numkeys(template, run_script):
+    requests = [template.format(numkeys) for numkeys in (0, 1, 2, 3, 100, -1, "x", 2**31 - 1, 2**63 - 1)]
+    lines = [f"COMMAND {name} {request}" for name in ("GETKEYS", "GETKEYSANDFLAGS") for request in requests]
+    run_script("\n".join(lines), 2)
