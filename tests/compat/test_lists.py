@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 PUSH = """
@@ -338,3 +340,33 @@ SCRIPTS = {
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_replies_are_those_of_redis_server(run_script, name, protocol):
     run_script(SCRIPTS[name], protocol)
+
+
+@pytest.mark.parametrize(
+    ("limit", "steps"),
+    [
+        (5, "RPUSH l x300 a | LSET l 1 x8180 | LSET l 0 x32 | RPUSH l a | RPOP l"),
+        (5, "RPUSH l x300 x8180 | LSET l 0 x32"),
+        (5, "RPUSH l a b | LSET l 0 x8180 | LSET l 1 x8180 | LSET l 0 x8192 | LSET l 0 x8193"),
+        (5, "RPUSH l x8180 | LSET l 0 x8192 | LSET l 0 x8193 | LSET l 0 x8192"),
+        (5, "RPUSH l a b c | LSET l 0 x8180 | RPOP l | RPOP l"),
+        (5, "RPUSH l x300 b c | LSET l 1 x8180 | LREM l 0 c | LINSERT l AFTER b c | LTRIM l 0 -1"),
+        (5, "RPUSH l a b c d e f | LSET l 0 x8180 | LSET l 1 x300 | LTRIM l 0 1"),
+        (5, "RPUSH l a x8180 | LINSERT l BEFORE a b | LPOP l"),
+        (5, "RPUSH l a | RPUSH l x8180 | RPUSH l b | LMOVE l other RIGHT LEFT"),
+        (5, "RPUSH l a x8192 | LPOP l"),
+        (5, "RPUSH l x8186 | LTRIM l 0 -1 | RPOPLPUSH l l"),
+        (5, "RPUSH l a x8193 | LPOP l"),
+        (5, "RPUSH l x5000 x5000 a | RPOP l | RPOP l"),
+        (5, "RPUSH l a b c d e | LSET l 0 a | LPOP l | LPOP l | LPOP l"),
+        (-2, "RPUSH l x300 a | LSET l 1 x8180 | LSET l 0 x32 | LSET l 1 a"),
+    ],
+)
+def test_a_single_node_converts_back_at_any_size_under_a_count_limit(run_script, limit, steps):
+    """`x300` stands for a string of 300 bytes."""
+    steps = re.sub(r"x(\d+)", lambda found: "x" * int(found[1]), steps)
+    script = "".join(f"{step}\nOBJECT ENCODING l\n" for step in steps.split(" | "))
+    try:
+        run_script(f"CONFIG SET list-max-listpack-size {limit}\n{script}", 2)
+    finally:
+        run_script("CONFIG SET list-max-listpack-size -2", 2)

@@ -18,7 +18,7 @@ cdef struct BigList:
     Chunk* memory  # the chunks start at index `first`
     Py_ssize_t first, size, capacity
     Py_ssize_t count  # of strings
-    int64_t packed_bytes  # see value.pyx for this and the next
+    int64_t packed_bytes, excess_bytes  # see value.pyx for these and the next
     bint is_quick
 
 

@@ -12,8 +12,8 @@ from node.engine.counts cimport signed_count
 from node.engine.lists.common cimport create_list, drop_if_empty, find_list, read_list
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
-    SMALL_LIST, Cursor, Span, drop_ends, index_span, insert_item, item_before, list_length, next_item, open_cursor, push_items,
-    remove_items, set_item, write_new,
+    Cursor, SMALL_LIST, Span, drop_ends, index_span, insert_item, item_before, list_length, next_item, open_cursor,
+    push_items, remove_items, set_item, shrink, write_new,
 )
 from node.engine.numbers cimport parse_integer
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
@@ -277,6 +277,7 @@ cdef int ltrim(Request request) noexcept nogil:
         request.changed(&key, c"l", b"ltrim")
         if span.stop - span.start == size:
             request.rewrite(0)
+            shrink(&key, &request.db.small)
         else:
             drop_ends(&key, &request.db.small, span.start, size - span.stop)
             drop_if_empty(request, &key)

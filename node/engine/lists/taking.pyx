@@ -13,7 +13,7 @@ from node.engine.command cimport engine_handler
 from node.engine.lists.common cimport create_list, drop_if_empty, find_list
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
-    Cursor, drop_ends, item_before, list_length, next_item, open_cursor, push_items,
+    Cursor, drop_ends, item_before, list_length, next_item, open_cursor, push_items, shrink,
 )
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.popping cimport Wanted, read_wanted
@@ -205,6 +205,8 @@ cdef bint _move(Request request, bint from_left, bint to_left) noexcept nogil:
     size = _take_one(request, &target if is_same else &source, from_left)
     text = request.out + request.out_bytes - size - 2  # in the reply
     push_items(&target, &request.db.small, &text, &size, 1, to_left)
+    if is_same:  # Redis checks the source's encoding after the push
+        shrink(&target, &request.db.small)
     request.changed(&target, c"l", b"lpush" if to_left else b"rpush")
     _taken(request, &target if is_same else &source, from_left)
     return True

@@ -101,6 +101,7 @@ cdef void push_items(
 cdef size_t write_new(
     char* to, size_t capacity, const Limits* limits, const char** argv, const size_t* sizes, int count, bint left
 ) noexcept nogil
+cdef void shrink(Key* key, const Limits* limits) noexcept nogil
 cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t right) noexcept nogil
 cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item* item) noexcept nogil
 cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const Item* item, bint behind) noexcept nogil

@@ -16,10 +16,14 @@ always within them. A big list tracks that size (`packed_bytes`) while it may ma
 quicklist. It stays one until it has shrunk to half the limits. Redis checks its nodes for that and we check
 the whole list, so a long list that was thinned out may become a listpack a little earlier here.
 
+Under a limit of entries, Redis converts a single node back whatever its size. A node exceeds the byte limit
+if it has only one string, or was a listpack that did, or if LSET has grown it. `excess_bytes` is an upper bound
+for the last two cases.
+
 Source: the pages of the list commands; t_list.c of Redis 7.2 for when encodings change.
 """
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport entry_bytes
@@ -38,6 +42,7 @@ from node.engine.values cimport Value, register_type, release
 cdef enum:
     LISTPACK_BYTES = 7  # an empty listpack
     ENTRY_BYTES_MIN = 2
+    LONG_ENTRY_FRAME_BYTES = 7  # around a string of 4 to 16 KB
     FEW_CHUNKS = 16
     LONG_BYTES_MIN = 512  # above this, moving a record's content is faster than making a new record
     FEW = 64  # after removing more strings than this, `packed_bytes` is recomputed only when needed
@@ -112,8 +117,8 @@ cdef void _expect(Key* key, const Limits* limits, size_t count, size_t added, si
         if big.packed_bytes == UNKNOWN:
             big.packed_bytes = packed_bytes(big)
         if not is_short or big.packed_bytes + <int64_t> added > limits.list_bytes:
-            big.is_quick, big.packed_bytes = True, UNKNOWN
-    elif big.packed_bytes > 2 * limits.list_bytes:
+            big.is_quick, big.excess_bytes = True, max(0, big.packed_bytes - limits.list_bytes)
+    elif big.packed_bytes > 2 * limits.list_bytes + big.excess_bytes:
         big.packed_bytes = UNKNOWN  # far above the limit: stop tracking it
 
 
@@ -125,25 +130,30 @@ cdef inline void _count_packed(BigList* big, const Item* item, int sign) noexcep
 
 cdef void settle(BigList* big, const Limits* limits) noexcept nogil:
     """Turns a quicklist back into a listpack if it is within the limits for shrunk lists."""
-    cdef int64_t text = 0
+    cdef int64_t text = 0, bytes_max = limits.list_shrunk_bytes
     cdef Py_ssize_t chunk
     if not big.is_quick or big.count > limits.list_shrunk_entries:
         return
-    if big.count * ENTRY_BYTES_MIN + LISTPACK_BYTES > limits.list_shrunk_bytes:
+    if limits.list_entries != INT64_MAX:
+        bytes_max += LISTPACK_BYTES + LONG_ENTRY_FRAME_BYTES if big.count == 1 else big.excess_bytes
+    if big.count * ENTRY_BYTES_MIN + LISTPACK_BYTES > bytes_max:
         return
     for chunk in range(big.size):
         text += chunks_of(big)[chunk].end - chunks_of(big)[chunk].start
-        if text > 2 * limits.list_shrunk_bytes:  # a packed integer takes at least half of its digits
+        if text > 2 * bytes_max:  # a packed integer takes at least half of its digits
             return
     if big.packed_bytes == UNKNOWN:
         big.packed_bytes = packed_bytes(big)
-    big.is_quick = big.packed_bytes > limits.list_shrunk_bytes
+    big.is_quick = big.packed_bytes > bytes_max
 
 
-cdef void _settle(Key* key, const Limits* limits) noexcept nogil:
-    """After a big list has shrunk: updates its encoding, and makes it small if it fits."""
-    cdef BigList* big = big_list(key.record)
+cdef void shrink(Key* key, const Limits* limits) noexcept nogil:
+    """After a removal: updates a big list's encoding, and makes it small if it fits."""
+    cdef BigList* big
     cdef char* record
+    if not is_big(key.record):
+        return
+    big = big_list(key.record)
     settle(big, limits)
     if fits_record(big, SMALL_BYTES_MAX // 2):
         record = changed_record(key.record, SMALL_LIST, NULL, small_bytes(big))
@@ -318,7 +328,7 @@ cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t 
                 _count_packed(big, &item, -1)
         drop_items(big, left, True)
         drop_items(big, right, False)
-        _settle(key, limits)
+        shrink(key, limits)
         return
     run = small_run(key.record)
     count = run.count - left - right
@@ -361,8 +371,10 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
     next_item(&cursor, &old)
     _count_packed(big, &old, -1)
     _count_packed(big, item, 1)
+    if old.size <= <size_t> limits.list_bytes and item.size <= <size_t> limits.list_bytes:  # else in a node of its own
+        big.excess_bytes += max(0, <int64_t> entry_bytes(item.text, item.size) - <int64_t> entry_bytes(old.text, old.size))
     put_item(big, &position, 1, item)
-    _settle(key, limits)
+    shrink(key, limits)
 
 
 cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const Item* item, bint behind) noexcept nogil:
@@ -404,7 +416,7 @@ cdef size_t remove_items(Key* key, const Limits* limits, const Item* unwanted, s
         if gone:
             if big.packed_bytes != UNKNOWN:
                 big.packed_bytes -= gone * entry_bytes(unwanted.text, unwanted.size)
-            _settle(key, limits)
+            shrink(key, limits)
         return gone
     run = small_run(key.record)
     there = count_equal(&run, unwanted)
@@ -427,7 +439,7 @@ cdef BigList* new_list() noexcept nogil:
     cdef BigList* big = <BigList*> allocate(sizeof(BigList))
     big.head.type, big.head.owners = &list_type, 1
     big.memory, big.first, big.size, big.capacity, big.count = NULL, 0, 0, 0, 0
-    big.packed_bytes, big.is_quick = LISTPACK_BYTES, False
+    big.packed_bytes, big.excess_bytes, big.is_quick = LISTPACK_BYTES, 0, False
     return big
 
 
@@ -463,7 +475,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef const BigList* big = <const BigList*> value
     cdef BigList* other = new_list()
     copy_chunks(big, other)
-    other.packed_bytes, other.is_quick = big.packed_bytes, big.is_quick
+    other.packed_bytes, other.excess_bytes, other.is_quick = big.packed_bytes, big.excess_bytes, big.is_quick
     return &other.head
 
 
