@@ -32,7 +32,7 @@ from translate import is_of_another_cython, is_translated, prepare, translate, u
 SOURCES = sorted(Path("node").glob("**/*.pyx"), key=lambda path: (-path.stat().st_size, path))
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
 # One level for all modules: gcc takes that of the precompiled header. .ci/effort.py lowers it by function.
-FLAGS = ["-O3", "-g0"]
+FLAGS = ["-O3", "-g0", "-fno-plt"]
 WARNINGS = [
     "-Wall",
     "-Wextra",
@@ -231,7 +231,7 @@ def modules() -> list[Extension]:
         Extension(
             ".".join(path.with_suffix("").parts),
             [str(path)],
-            [*include, str(path.parent)],
+            [*include, *{str(file.parent) for file in used_by(path) if file.suffix == ".h"}],
             define_macros=[ONCE],
         )
         for path in SOURCES

@@ -6,7 +6,7 @@ from libc.stdint cimport int64_t, uint64_t
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.blocks cimport Block
-from node.client.modes cimport Tracked, Transaction, Watch
+from node.client.modes cimport Subscriptions, Tracked, Transaction, Watch
 from node.client.output cimport Output, iovec
 from node.engine.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
@@ -81,7 +81,7 @@ cdef class Client:
     cdef public bint readonly, asking, follows_redirects, imports, no_evict, no_touch
     cdef public Transaction transaction
     cdef public Watch watch
-    cdef public object subscriptions  # None rather than empty
+    cdef readonly Subscriptions subscriptions  # None rather than empty
     cdef public Tracked tracked
     cdef bint has_state  # a service may know it, and must be notified when it is gone
     # What a handler sees

@@ -3,8 +3,7 @@ from enum import IntEnum
 from typing import Any, Protocol
 
 from node.client.blocks import Block
-from node.client.modes import Tracked, Transaction, Watch
-from node.client.subscriptions import Subscriptions
+from node.client.modes import Subscriptions, Tracked, Transaction, Watch
 from node.engine.events import EventClass
 from node.engine.rights import Rights
 from node.keyspace.changes import Changes

@@ -21,6 +21,10 @@ cdef class Watch:
     cdef readonly bint is_touched
 
 
+cdef class Subscriptions:
+    cdef readonly dict channels, patterns, shard_channels
+
+
 cdef class Tracked:
     cdef public object redirect_id
     cdef public bint broadcasts, opts_in, opts_out, no_loop, caching, is_broken

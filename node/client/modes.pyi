@@ -12,6 +12,11 @@ class Watch:
     keys: dict[tuple[int, bytes], bool | None]
     is_touched: bool
 
+class Subscriptions:
+    channels: dict[bytes, None]
+    patterns: dict[bytes, None]
+    shard_channels: dict[bytes, None]
+
 class Tracked:
     redirect_id: int
     broadcasts: bool

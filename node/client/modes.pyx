@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a client has asked for with MULTI, WATCH and CLIENT TRACKING. `node.dispatch` acts on it."""
+"""What a client has asked for with MULTI, WATCH, SUBSCRIBE and CLIENT TRACKING. `node.dispatch` acts on it."""
 
 cimport cython
 
@@ -46,6 +46,14 @@ cdef class Watch:
 
     def __cinit__(self):
         self.keys = {}
+
+
+@cython.auto_pickle(False)
+cdef class Subscriptions:
+    """Channels, patterns and shard channels, each in order of subscription."""
+
+    def __cinit__(self):
+        self.channels, self.patterns, self.shard_channels = {}, {}, {}
 
 
 @cython.auto_pickle(False)

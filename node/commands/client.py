@@ -1,6 +1,6 @@
-"""CLIENT: inspecting, naming, killing, pausing and unblocking connections.
+"""CLIENT: inspecting, killing, pausing and unblocking connections.
 
-The subcommands for client-side caching (CACHING, TRACKING, TRACKINGINFO, GETREDIR) are in tracking.py.
+The subcommands for client-side caching are in tracking.py, and those that name a connection in identity.pyx.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from node.client.lines import LISTED_AT_ONCE, client_line, client_lines
 from node.client.long_replies import LongReplies
 from node.client.registry import Clients
 from node.commands.client_filters import NOT_POSITIVE_ID, Asked, chosen
-from node.commands.connection import NAME_REFUSED, check_attribute
 from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
@@ -47,15 +46,6 @@ def _too_many_arguments(argv: list[bytes]) -> CommandError:
 
 
 # Listing clients
-
-
-@command(
-    b"CLIENT|ID", arity=2, group="connection", since="5.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
-)  # fmt: skip
-def id_(client: Client, _argv: list[bytes]) -> bytes:
-    """Returns the unique ID of this connection."""
-    return number(client.id)
 
 
 @command(
@@ -101,43 +91,6 @@ def list_(
 
 
 # Attributes that a client sets
-
-
-@command(
-    b"CLIENT|GETNAME", arity=2, group="connection", since="2.6.9", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
-)  # fmt: skip
-def getname(client: Client, _argv: list[bytes]) -> bytes:
-    """Returns the name of this connection, or null."""
-    return client.reply.optional(client.name or None)
-
-
-@command(
-    b"CLIENT|SETNAME", arity=3, group="connection", since="2.6.9", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", tips=_EVERYWHERE,
-)  # fmt: skip
-def setname(client: Client, argv: list[bytes]) -> bytes:
-    """Names the connection; an empty name clears it."""
-    check_attribute(argv[2], NAME_REFUSED)
-    client.name = argv[2]
-    return OK
-
-
-@command(
-    b"CLIENT|SETINFO", arity=4, group="connection", since="7.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", tips=_EVERYWHERE,
-)  # fmt: skip
-def setinfo(client: Client, argv: list[bytes]) -> bytes:
-    """Sets the name or version of the client's library."""
-    attribute = argv[2].lower()
-    if attribute not in (b"lib-name", b"lib-ver"):
-        raise CommandError(b"ERR Unrecognized option '%b'" % argv[2])
-    check_attribute(argv[3], b"ERR %b cannot contain spaces, newlines or special characters." % argv[2])
-    if attribute == b"lib-name":
-        client.lib_name = argv[3]
-    else:
-        client.lib_version = argv[3]
-    return OK
 
 
 @command(

@@ -9,6 +9,7 @@ from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION
 from node.client.client import Client, ReplyMode
+from node.commands.identity import checked_name
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
 from node.dispatch.watches import Watches
@@ -23,7 +24,6 @@ from node.resp.encode import integer as number
 _SESSION = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
 _CATEGORIES = ("connection",)
 
-NAME_REFUSED = b"ERR Client names cannot contain spaces, newlines or special characters."
 _NO_PASSWORD = (
     b"ERR AUTH <password> called without any password configured for the default user. "
     b"Are you sure your configuration is correct?"
@@ -125,8 +125,7 @@ def _hello_options(argv: list[bytes]) -> tuple[tuple[bytes, bytes] | None, bytes
             login = (argv[at + 1], argv[at + 2])
             at += 3
         elif option == b"SETNAME" and left >= 1:
-            name = argv[at + 1]
-            check_attribute(name, NAME_REFUSED)
+            name = checked_name(argv[at + 1])
             at += 2
         else:
             raise CommandError(b"ERR Syntax error in HELLO option '%b'" % argv[at])
@@ -153,9 +152,3 @@ def _around_id(encoder: Encoder, mode: str, is_replica: bool) -> list[bytes]:
         fields.append((bulk(b"role"), bulk(b"replica" if is_replica else b"master")))
     fields.append((bulk(b"modules"), b""))
     return encoder.map(fields).split(b"?")
-
-
-def check_attribute(value: bytes, refusal: bytes) -> None:
-    """Values shown by CLIENT LIST must be printable ASCII without spaces. Raises CommandError(refusal)."""
-    if any(not 0x21 <= byte <= 0x7E for byte in value):
-        raise CommandError(refusal)

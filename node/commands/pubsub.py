@@ -1,7 +1,4 @@
-"""The commands of the group pubsub: see node.dispatch.pubsub.
-
-The SUBSCRIBE family answers with pushes, one per channel. They are therefore sent even when CLIENT REPLY
-suppresses replies.
+"""PUBSUB; the other commands of its group are in messaging.pyx.
 
 Source: https://redis.io/commands/?group=pubsub
 """
@@ -11,14 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from node.base.errors import CommandError
-from node.client.client import Client, ReplyMode
+from node.client.client import Client
 from node.dispatch.pubsub import PubSub
 from node.registry.help import help_reply
-from node.registry.keyspec import KeyFlag, keys
 from node.registry.spec import (
-    DENYOOM,
     LOADING,
-    NOSCRIPT,
     PUBSUB,
     STALE,
     command,
@@ -27,86 +21,9 @@ from node.registry.spec import (
 from node.resp.encode import array, bulk, integer
 from node.values.glob import compile_glob
 
-_UNSUBSCRIBE = PUBSUB | NOSCRIPT | LOADING | STALE
-_SUBSCRIBE = _UNSUBSCRIBE | DENYOOM
 _LOOK = PUBSUB | LOADING | STALE
 
 container(b"PUBSUB", group="pubsub", since="2.8.0", summary="Commands that inspect subscriptions.")
-
-
-def _pushed(client: Client, confirmations: bytes) -> bytes:
-    """The reply of a command that answers with pushes."""
-    if client.reply_mode is ReplyMode.ON or client.in_unit:
-        return confirmations
-    client.send(confirmations)
-    return b""
-
-
-# Subscribing
-
-
-@command(
-    b"SUBSCRIBE", arity=-2, group="pubsub", since="2.0.0", flags=_SUBSCRIBE, needs=PubSub,
-    complexity="O(N), N: channels",
-)  # fmt: skip
-def subscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
-    """Subscribes to channels."""
-    return _pushed(client, b"".join([pubsub.subscribe(client, name) for name in argv[1:]]))
-
-
-@command(
-    b"PSUBSCRIBE", arity=-2, group="pubsub", since="2.0.0", flags=_SUBSCRIBE, needs=PubSub,
-    complexity="O(N), N: patterns",
-)  # fmt: skip
-def psubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
-    """Subscribes to all channels that match some patterns."""
-    return _pushed(client, b"".join([pubsub.subscribe_pattern(client, name) for name in argv[1:]]))
-
-
-@command(
-    b"SSUBSCRIBE", arity=-2, group="pubsub", since="7.0.0", flags=_SUBSCRIBE, needs=PubSub,
-    keys=[keys(1, KeyFlag.NOT_KEY)],
-    complexity="O(N), N: channels",
-)  # fmt: skip
-def ssubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
-    """Subscribes to channels of this shard."""
-    if client.in_unit:
-        raise CommandError(b"ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
-    return _pushed(client, b"".join([pubsub.subscribe_shard(client, name) for name in argv[1:]]))
-
-
-@command(
-    b"UNSUBSCRIBE", arity=-1, group="pubsub", since="2.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
-    complexity="O(N), N: channels",
-)  # fmt: skip
-def unsubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
-    """Unsubscribes from the given channels, or from all channels."""
-    return _pushed(client, pubsub.unsubscribe(client, argv[1:]))
-
-
-@command(
-    b"PUNSUBSCRIBE", arity=-1, group="pubsub", since="2.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
-    complexity="O(N), N: patterns",
-)  # fmt: skip
-def punsubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
-    """Unsubscribes from the given patterns, or from all patterns."""
-    return _pushed(client, pubsub.unsubscribe_patterns(client, argv[1:]))
-
-
-@command(
-    b"SUNSUBSCRIBE", arity=-1, group="pubsub", since="7.0.0", flags=_UNSUBSCRIBE, needs=PubSub,
-    keys=[keys(1, KeyFlag.NOT_KEY)],
-    complexity="O(N), N: channels",
-)  # fmt: skip
-def sunsubscribe(pubsub: PubSub, client: Client, argv: list[bytes]) -> bytes:
-    """Unsubscribes from the given shard channels, or from all shard channels."""
-    return _pushed(client, pubsub.unsubscribe_shard(client, argv[1:]))
-
-
-# Publishing
-
-
-# PUBSUB
 
 
 def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
@@ -144,7 +61,7 @@ def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the channels."""
-    counts = [(bulk(name), integer(pubsub.subscriber_count(name))) for name in argv[2:]]
+    counts = [(bulk(name), integer(pubsub.audience_size(name))) for name in argv[2:]]
     return array([part for pair in counts for part in pair])
 
 
@@ -154,7 +71,7 @@ def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the shard channels."""
-    counts = [(bulk(name), integer(pubsub.shard_subscriber_count(name))) for name in argv[2:]]
+    counts = [(bulk(name), integer(pubsub.shard_audience_size(name))) for name in argv[2:]]
     return array([part for pair in counts for part in pair])
 
 

@@ -1,16 +1,22 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Delivers published messages to this node's subscribers. `node.dispatch.pubsub` manages the subscriptions.
+"""Who is subscribed to what on this node, and the delivery of published messages to them.
 
 Each channel, pattern and shard channel has an audience: the subscribed clients, in subscription order. A
 message is encoded once, and queued for the whole audience at once.
+
+Shard channels belong to slots. When this node loses a slot, the subscribers of its shard channels are
+unsubscribed and notified (`leave_slots`).
 """
 
 cimport cython
 
-from node.client.client cimport Client
-from node.dispatch.call cimport append_bulk
+from node.client.modes cimport Subscriptions
+from node.dispatch.call cimport append_bulk, append_length
 from node.engine.buffer cimport append, clear, close
 from node.engine.crc16 cimport slot_of
+
+cdef tuple _SUBSCRIBED = (b"subscribe", b"psubscribe", b"ssubscribe")  # by Kind
+cdef tuple _UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")
 
 
 @cython.auto_pickle(False)
@@ -26,6 +32,63 @@ cdef class Channels:
 
     def __dealloc__(self):
         close(&self._message)
+
+    # Subscriptions
+
+    cdef int subscribe(self, Client client, Kind kind, bytes name, Buffer* confirmations) except -1:
+        cdef dict audiences = self.by_channel if kind == CHANNEL else self.by_pattern
+        if client.subscriptions is None:
+            client.subscriptions, client.has_state = Subscriptions.__new__(Subscriptions), True
+            self.subscriber_count += 1
+        if kind == SHARD_CHANNEL:
+            audiences = self.by_slot.setdefault(slot_of(name, len(name)), {})
+        elif kind == PATTERN and name not in audiences:
+            self.patterns.add(name)
+        (<dict> audiences.setdefault(name, {}))[client] = _names(client, kind)[name] = None
+        return _confirm(confirmations, client, kind, _SUBSCRIBED[<int> kind], name)
+
+    cdef int unsubscribe(self, Client client, Kind kind, bytes name, Buffer* confirmations) except -1:
+        cdef Subscriptions subscriptions = client.subscriptions
+        cdef dict audience, audiences = self.by_channel if kind == CHANNEL else self.by_pattern
+        if subscriptions is not None and name in _names(client, kind):
+            if kind == SHARD_CHANNEL:
+                audiences = self.by_slot[slot_of(name, len(name))]
+            audience = audiences[name]
+            del audience[client], _names(client, kind)[name]
+            if not audience:
+                del audiences[name]
+                if kind == PATTERN:
+                    self.patterns.remove(name)
+                elif kind == SHARD_CHANNEL and not audiences:
+                    del self.by_slot[slot_of(name, len(name))]
+            if not (subscriptions.channels or subscriptions.patterns or subscriptions.shard_channels):
+                client.subscriptions = None
+                self.subscriber_count -= 1
+        return _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], name)
+
+    cdef int unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) except -1:
+        for name in (client.subscriptions is not None and list(_names(client, kind))) or (None,):
+            self.unsubscribe(client, kind, name, confirmations)
+        return 0
+
+    def forget(self, Client client not None):
+        """Ends all subscriptions of a client without confirmations, on RESET or disconnect."""
+        if client.subscriptions is not None:
+            self.unsubscribe_all(client, CHANNEL, NULL)
+            self.unsubscribe_all(client, PATTERN, NULL)
+            self.unsubscribe_all(client, SHARD_CHANNEL, NULL)
+
+    def leave_slots(self, is_ours):
+        """Ends subscriptions to shard channels in slots that we do not own, and notifies the clients."""
+        cdef Client client
+        for slot in [slot for slot in self.by_slot if not is_ours(slot)]:
+            for channel, audience in list(self.by_slot[slot].items()):
+                for client in list(audience):
+                    self._message.size = 0
+                    self.unsubscribe(client, SHARD_CHANNEL, channel, &self._message)
+                    client.push_bytes(self._message.start, self._message.size)
+
+    # Messages
 
     def receive(self, bytes channel not None, bytes message not None, bint sharded=False):
         """Delivers a message from another node."""
@@ -64,3 +127,29 @@ cdef class Channels:
             client.push_bytes(out.start, out.size)
         clear(out)
         return len(audience)
+
+
+cdef dict _names(Client client, Kind kind):
+    if kind == SHARD_CHANNEL:
+        return client.subscriptions.shard_channels
+    return client.subscriptions.channels if kind == CHANNEL else client.subscriptions.patterns
+
+
+cdef int _confirm(Buffer* out, Client client, Kind kind, bytes event, bytes name) except -1:
+    """Channels and patterns are counted together, and shard channels by themselves. `out` may be NULL."""
+    cdef Subscriptions mine = client.subscriptions
+    cdef size_t count = 0
+    if out == NULL:
+        return 0
+    if mine is not None:
+        count = len(mine.shard_channels) if kind == SHARD_CHANNEL else len(mine.channels) + len(mine.patterns)
+    append_length(out, c"*" if client.reply_version == 2 else c">", 3)
+    append_bulk(out, event, len(event))
+    if name is not None:
+        append_bulk(out, name, len(name))
+    elif client.reply_version == 2:
+        append(out, b"$-1\r\n", 5)
+    else:
+        append(out, b"_\r\n", 3)
+    append_length(out, c":", count)
+    return 0

@@ -31,6 +31,7 @@ from node.client.transaction import as_one
 
 cdef enum:
     MAY_WRITE = WRITE | MAY_REPLICATE
+    HARMLESS = DURABLE | IMPORT_MODE | MAXMEMORY  # states that refuse nothing
 
 cdef tuple _ACROSS_DATABASES = (b"MOVE", b"COPY")
 cdef bytes _MISCONF = (
@@ -78,7 +79,7 @@ cdef class Checks:
             state = self.state.flags
         if client.from_primary:
             return ADMITTED
-        if not (state & ~(DURABLE | IMPORT_MODE | MAXMEMORY) or client.follows_redirects or client.subscriptions is not None or client.monitors):
+        if not (state & ~HARMLESS or client.follows_redirects or client.subscriptions is not None or client.monitors):
             return ADMITTED
 
         flags = self.flags_of(call)

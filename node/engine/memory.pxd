@@ -1,7 +1,11 @@
 """Allocation of records and of all other engine memory: see memory.pyx."""
 
 cdef extern from *:
-    void prefetch "__builtin_prefetch"(const void* position) noexcept nogil
+    """
+    /* Without the empty assembly, gcc drops the calls of a function that only prefetches: it has no effect. */
+    #define shoal_prefetch(position) do { __builtin_prefetch(position); __asm__ volatile(""); } while (0)
+    """
+    void prefetch "shoal_prefetch"(const void* position) noexcept nogil
 
 
 cdef enum:

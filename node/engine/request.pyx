@@ -24,11 +24,11 @@ from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.buffer cimport append, clear, close, reserve as reserve_in
 from node.engine.crc16 cimport slot_of
 from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
-from node.engine.memory cimport allocate, free, resized
+from node.engine.memory cimport allocate, free, prefetch, resized
 from node.engine.numbers cimport parse_integer, write_integer
 from node.engine.records cimport NOTED, TIMED, expiry_of, free_record, new_record, timed_record
 from node.engine.table cimport (
-    Bucket, bucket_of, find as find_entry, hash_of, insert, place_of, prefetch, prefetch_entry, put_back, record_at, store_at, take,
+    Bucket, bucket_of, find as find_entry, hash_of, insert, place_of, prefetch_entry, put_back, record_at, store_at, take,
 )
 from node.engine.values cimport type_name
 

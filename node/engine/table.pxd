@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
+from node.engine.memory cimport prefetch
 from node.engine.records cimport free_record
 
 
@@ -15,7 +16,6 @@ cdef extern from *:
     #endif
     """
     Py_hash_t shoal_hash(const void* data, Py_ssize_t size) nogil
-    void prefetch "__builtin_prefetch"(const void* position) noexcept nogil
 
 
 cdef enum:

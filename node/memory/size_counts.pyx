@@ -10,9 +10,10 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.keyspace.partition cimport Table
+from node.engine.memory cimport prefetch
 from node.engine.numbers cimport write_integer
 from node.engine.records cimport INTEGER, KIND, integer_of, key_bytes, key_of, value_bytes
-from node.engine.table cimport Bucket, hash_of, prefetch, record_at
+from node.engine.table cimport Bucket, hash_of, record_at
 from node.engine.table cimport Table as Records
 from node.engine.values cimport Type, type_name, type_of
 

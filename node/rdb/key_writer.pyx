@@ -14,12 +14,13 @@ from node.engine.keyspace.partition cimport Table
 from node.engine.buffer cimport Buffer, append, clear, reserve
 from node.engine.files.value cimport STRING_CODE, close_saving, save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
+from node.engine.memory cimport prefetch
 from node.engine.records cimport (
     KIND, PACKED, TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes,
 )
 from node.engine.strings.big cimport big_string, is_big_string
 from node.engine.table cimport Table as Records
-from node.engine.table cimport Bucket, prefetch, record_at
+from node.engine.table cimport Bucket, record_at
 from node.engine.values cimport Saving
 
 

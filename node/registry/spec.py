@@ -1,6 +1,6 @@
 """A command is declared once, by `@command` above its handler; everything else is derived from that line.
 
-    @command(b"CLIENT|ID", arity=2, group="connection", flags=NOSCRIPT | LOADING | STALE, since="5.0.0")
+    @command( arity=2, group="connection", flags=NOSCRIPT | LOADING | STALE, since="5.0.0")
     def client_id(client: Client, argv: list[bytes]) -> bytes:
         \"\"\"Returns the unique ID of this connection.\"\"\"
 
@@ -95,10 +95,9 @@ _NO_USE = frozenset(
 _QUIET = frozenset(
     (
         b"AUTH", b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"CONFIG|GET",
-        b"MEMORY|STATS", b"SLOWLOG|GET", b"SLOWLOG|LEN", b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|GETNAME",
-        b"CLIENT|ID", b"CLIENT|INFO", b"CLIENT|LIST", b"CLIENT|REPLY", b"CLIENT|SETINFO", b"CLIENT|SETNAME",
-        b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES", b"CLUSTER|SHARDS",
-        b"CLUSTER|SLOTS",
+        b"MEMORY|STATS", b"SLOWLOG|GET", b"SLOWLOG|LEN", b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|INFO",
+        b"CLIENT|LIST", b"CLIENT|REPLY", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES",
+        b"CLUSTER|SHARDS", b"CLUSTER|SLOTS",
     )
 )  # fmt: skip
 _ARGS_OF_MANY = 8

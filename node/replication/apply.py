@@ -29,7 +29,7 @@ from node.replication.reader import StreamReader
 from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
 from node.resp.stream import BufferedStream, ConnectionLost, TimedOut, reason_of
-from node.tls.socket import take_over
+from node.tls.socket import TlsSocket, take_over
 
 SLICE_NS = 2_000_000
 ACK_AGAIN_S = 0.1  # after an acknowledgement that could not be sent
@@ -86,6 +86,7 @@ class Applier(StreamReader):
     async def follow(self, connection: BufferedStream, rest: bytes, timeout_s: Callable[[], int]) -> None:
         """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
         self.socket, received = take_over(connection)
+        self.plain_fd = -1 if isinstance(self.socket, TlsSocket) else self.socket.fileno()
         try:
             with self._tasks:
                 async with trio.open_nursery() as nursery:
@@ -130,7 +131,7 @@ class Applier(StreamReader):
 
     async def feed(self, data: bytes) -> None:
         """Applies all commands that `data` completes. Raises StreamError."""
-        self.append(data)
+        self.add(data)
         while not self.client.closing:
             try:
                 is_done = await self._restore(self.long_restore) if self.long_restore else self.run()

@@ -5,19 +5,21 @@ asked. They are requests like any others, but in canonical form and without repl
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.exc cimport PyErr_SetFromErrno
 from libc.stdint cimport int64_t
 from libc.string cimport memmove
 
 from node.base.clock cimport now_ns
 from node.dispatch.call cimport Call
-from node.engine.buffer cimport append, clear, close
+from node.engine.buffer cimport append, clear, close, reserve
+from node.net.system cimport receive_bytes
 from node.resp.request cimport INCOMPLETE, INVALID
 
 from node.replication.refusals import StreamError
-from node.resp.stream import RECEIVE_BYTES
 
 cdef enum:
     REQUESTS_BETWEEN_CLOCK_READS = 16
+    READ_BYTES = 65536
     LONG_BYTES = 65536
 
 
@@ -31,7 +33,7 @@ cdef class StreamReader:
 
     def __init__(self, Client client not None, Stream stream not None, Policy policy not None, Dispatcher dispatcher not None):
         self.client, self._stream, self._policy, self._dispatcher = client, stream, policy, dispatcher
-        self.last_io_ms = dispatcher.clients.clock.steady()
+        self.last_io_ms, self.plain_fd = dispatcher.clients.clock.steady(), -1
 
     def __dealloc__(self):
         close(&self._received)
@@ -45,12 +47,8 @@ cdef class StreamReader:
         if self._dispatcher.depth:  # a long script is serving other clients, and must see no change
             return True
         try:
-            data = self.socket.recv(RECEIVE_BYTES)
-            if not data:
-                raise EOFError
-            self._dispatcher.stats.replication_input_bytes += len(data)
+            self._dispatcher.stats.replication_input_bytes += self._receive()
             self.last_io_ms = self._dispatcher.clients.clock.steady()
-            self.append(data)
             if not self.run():
                 self.leave_to_task()
             if self.is_awaited:
@@ -61,7 +59,21 @@ cdef class StreamReader:
             self.fail(failed)
         return True
 
-    cpdef append(self, bytes data):
+    cdef Py_ssize_t _receive(self) except -1:
+        """Returns how many bytes have arrived. Raises OSError, or EOFError at the end of the stream."""
+        cdef Py_ssize_t size
+        if self.plain_fd < 0:
+            size = len(data := self.socket.recv(READ_BYTES))
+            self.add(data)
+        elif (size := receive_bytes(self.plain_fd, reserve(&self._received, READ_BYTES), READ_BYTES)) < 0:
+            PyErr_SetFromErrno(OSError)
+        else:
+            self._received.size += size
+        if not size:
+            raise EOFError
+        return size
+
+    cpdef add(self, bytes data):
         append(&self._received, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
 
     cpdef bint run(self) except -1:

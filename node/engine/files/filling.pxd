@@ -6,8 +6,9 @@ entries are prefetched.
 
 from libc.stdint cimport uint64_t
 
+from node.engine.memory cimport prefetch
 from node.engine.records cimport free_record, key_bytes, key_of
-from node.engine.table cimport Bucket, Table, bucket_of, find, hash_of, insert, place_of, prefetch
+from node.engine.table cimport Bucket, Table, bucket_of, find, hash_of, insert, place_of
 
 cdef enum:
     WAITING = 16

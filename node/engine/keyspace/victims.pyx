@@ -11,8 +11,8 @@ order: over a few evictions it has seen dozens. A pooled key may have been remov
 We check for removal but not for use, since samples are seldom old. The ttl order could be exact, but then a new
 key with the nearest expiry would be evicted by the next write; sampling gives it time to be used.
 
-A sample comes from one slot, since hashing puts keys of all ages into each: from its table, or under a volatile
-policy from its index of expiry times. The slot is drawn from a `Lottery`. So a sample costs the same however
+A sample comes from one slot, since hashing puts keys of all ages into each: from its table, or from its index
+of expiry times if a volatile policy finds no candidate there. The slot is drawn from a `Lottery`. So a sample costs the same however
 few keys have an expiry time, and however unevenly hash tags fill the slots.
 
 Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
@@ -20,7 +20,7 @@ Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 
 cimport cython
 from cpython.object cimport PyObject
-from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memmove
 
 from node.engine.disposal cimport EVICTED
@@ -28,10 +28,10 @@ from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.key_expiry cimport KeyDeadlines
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport SLOTS, table_at
-from node.engine.memory cimport free, resized
+from node.engine.memory cimport free, prefetch, resized
 from node.engine.random cimport below, next_random
 from node.engine.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes
-from node.engine.table cimport Bucket, bucket_of, find_hashed, hash_of, prefetch, record_at
+from node.engine.table cimport Bucket, bucket_of, find_hashed, hash_of, record_at
 
 cdef enum:
     POOL_KEYS = 16
@@ -181,19 +181,20 @@ cdef class Victims:
 
     cdef void _deal(self, Keyspace db, Lottery lottery) noexcept:
         """Tickets go to the slots at even steps through their weights, from a random start."""
-        cdef size_t total = 0, filled = 0, ticket = 0, weight
+        cdef size_t total = 0, filled = 0, ticket = 0
         cdef double step, position
+        cdef uint32_t[SLOTS] weights
         cdef int slot
         for slot in range(SLOTS):
-            weight = self._weight(db, slot)
-            total += weight
-            filled += weight != 0
+            weights[slot] = self._weight(db, slot)
+            total += weights[slot]
+            filled += weights[slot] != 0
         lottery.ticket_count = min(8 * filled, <size_t> SLOTS)
         lottery.tickets = <uint16_t*> resized(lottery.tickets, lottery.ticket_count * sizeof(uint16_t))
         step = <double> total / lottery.ticket_count
         position, total = step * below(&self._random, 1024) / 1024, 0
         for slot in range(SLOTS):
-            total += self._weight(db, slot)
+            total += weights[slot]
             while position < total and ticket < lottery.ticket_count:
                 lottery.tickets[ticket] = slot
                 ticket += 1
@@ -224,9 +225,16 @@ cdef class Victims:
         return count
 
     cdef int _draw_timed(self, Keyspace db, int slot, const char** records) noexcept:
+        """From the table if that finds any, which takes fewer accesses to memory than the index."""
         cdef KeyDeadlines deadlines = db.deadlines
         cdef size_t _
-        cdef int count = 0
+        cdef int number, count = 0
+        for number in range(self._draw(db, slot, records)):
+            if records[number][0] & TIMED:
+                records[count] = records[number]
+                count += 1
+        if count:
+            return count
         for _ in range(min(<size_t> self._samples, deadlines.count_in(slot))):
             records[count] = deadlines.random_in(slot, &self._random)
             count += 1

@@ -5,12 +5,13 @@ cached by size, which Lua passes in, for later scripts. That makes a short scrip
 """
 
 from libc.stdlib cimport free, realloc
+from libc.string cimport memcpy
 
 from node.engine.memory cimport free as free_counted
 
 cdef enum:
-    SMALL_BYTES = 160
-    SPARE_BYTES_MAX = 1 << 18
+    SMALL_BYTES = 320
+    SPARE_BYTES_MAX = 1 << 20
 
 
 cdef struct Heap:  # from the engine's `allocate`; freed with the last block of its state
@@ -23,18 +24,23 @@ cdef struct Heap:  # from the engine's `allocate`; freed with the last block of 
 cdef inline void* reallocate(void* owner, void* block, size_t size, size_t new_size) noexcept nogil:
     """The allocation function for lua_setallocf."""
     cdef Heap* heap = <Heap*> owner
+    cdef void* spare
     if not new_size:
         if block != NULL:
             _release(heap, block, size)
         return NULL
     if new_size > size and heap.limit_bytes and new_size - size > heap.limit_bytes - min(heap.used_bytes, heap.limit_bytes):
         return NULL
-    if block == NULL and new_size <= SMALL_BYTES and heap.spare[new_size] != NULL:
-        block = heap.spare[new_size]
-        heap.spare[new_size] = (<void**> block)[0]
+    if new_size <= SMALL_BYTES and heap.spare[new_size] != NULL:
+        spare = heap.spare[new_size]
+        heap.spare[new_size] = (<void**> spare)[0]
         heap.spare_bytes -= new_size
-    else:
-        block = realloc(block, new_size)
+        heap.used_bytes += new_size
+        if block != NULL:
+            memcpy(spare, block, min(size, new_size))
+            _release(heap, block, size)
+        return spare
+    block = realloc(block, new_size)
     if block != NULL:
         heap.used_bytes += new_size - size
     return block
@@ -46,7 +52,9 @@ cdef inline void _release(Heap* heap, void* block, size_t size) noexcept nogil:
         free(block)
         free_spare(heap)
         free_counted(heap)
-    elif sizeof(void*) <= size <= SMALL_BYTES and heap.spare_bytes < SPARE_BYTES_MAX:
+    elif sizeof(void*) <= size <= SMALL_BYTES:
+        if heap.spare_bytes >= SPARE_BYTES_MAX:  # mostly of sizes that nobody asks for any more
+            free_spare(heap)
         (<void**> block)[0] = heap.spare[size]
         heap.spare[size] = block
         heap.spare_bytes += size

@@ -1,0 +1,56 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The subcommands of CLIENT with which libraries introduce each new connection."""
+
+from node.dispatch.call cimport Call, server_handler
+
+from node.base.errors import CommandError
+from node.registry.spec import LOADING, NOSCRIPT, STALE, compiled
+
+
+cpdef bytes checked_name(bytes value, bytes what=b"Client names"):
+    """Values shown by CLIENT LIST must be printable ASCII without spaces. Raises CommandError."""
+    cdef unsigned char byte
+    for byte in value:
+        if not 0x21 <= byte <= 0x7E:
+            raise CommandError(b"ERR %b cannot contain spaces, newlines or special characters." % what)
+    return value
+
+
+cdef int id_(Call call) except -1:
+    return call.reply_integer(call.client.id)
+
+
+cdef int getname(Call call) except -1:
+    cdef bytes name = call.client.name
+    return call.reply_bulk(name, len(name)) if name else call.reply_null()
+
+
+cdef int setname(Call call) except -1:
+    call.client.name = checked_name(call.argv[2][:call.sizes[2]])
+    return call.reply(b"+OK\r\n", 5)
+
+
+cdef int setinfo(Call call) except -1:
+    cdef bytes attribute = call.argv[2][:call.sizes[2]], value = call.argv[3][:call.sizes[3]]
+    if call.arg_is(2, b"lib-name"):
+        call.client.lib_name = checked_name(value, attribute)
+    elif call.arg_is(2, b"lib-ver"):
+        call.client.lib_version = checked_name(value, attribute)
+    else:
+        return call.fail(b"ERR Unrecognized option '%b'" % attribute)
+    return call.reply(b"+OK\r\n", 5)
+
+
+ALL = {"group": "connection", "flags": NOSCRIPT | LOADING | STALE, "categories": ["connection"], "complexity": "O(1)"}
+EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
+
+compiled(server_handler(id_), b"CLIENT|ID", "Returns the unique ID of this connection.", arity=2, since="5.0.0", **ALL)
+compiled(server_handler(getname), b"CLIENT|GETNAME", "Returns the name of this connection, or null.", arity=2, since="2.6.9", **ALL)
+compiled(
+    server_handler(setname), b"CLIENT|SETNAME", "Names the connection; an empty name clears it.",
+    arity=3, since="2.6.9", tips=EVERYWHERE, **ALL,
+)
+compiled(
+    server_handler(setinfo), b"CLIENT|SETINFO", "Sets the name or version of the client's library.",
+    arity=4, since="7.2.0", tips=EVERYWHERE, **ALL,
+)

@@ -1,0 +1,122 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Publishing and subscribing.
+
+A message is delivered here, and forwarded: in a cluster over the bus, else to the replicas. The SUBSCRIBE
+family answers with pushes, one per channel. They are therefore sent even when CLIENT REPLY suppresses replies.
+
+Source: https://redis.io/commands/?group=pubsub
+"""
+
+from node.client.client cimport ON
+from node.dispatch.call cimport Call, server_handler
+from node.dispatch.channels cimport CHANNEL, PATTERN, SHARD_CHANNEL, Channels, Kind
+from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.propagation cimport TO_REPLICAS
+from node.engine.buffer cimport Buffer, close
+
+from node.dispatch.pubsub import TURN_MESSAGES, PubSub
+from node.registry.keyspec import KeyFlag, key, keys
+from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, compiled
+
+cdef Py_ssize_t _TURN_MESSAGES = TURN_MESSAGES
+
+
+cdef int _publish(Call call, bint is_sharded) except -1:
+    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
+    cdef Channels channels = <Channels> call.command.service
+    cdef bytes channel = call.argv[1][:call.sizes[1]]
+    call.reply_integer(channels.deliver(channel, call.argv[2], call.sizes[2], is_sharded))
+    if channels.forward is not None:
+        dispatcher.has_run_python = True
+        channels.forward(channel, call.argv[2][:call.sizes[2]], is_sharded)
+    elif dispatcher.log.sinks and not call.client.is_loader:
+        call.encode(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
+        dispatcher.log.close()
+    if channels.queued >= _TURN_MESSAGES:
+        channels.hold_back(call.client)
+    return 0
+
+
+cdef int publish(Call call) except -1:
+    return _publish(call, False)
+
+
+cdef int spublish(Call call) except -1:
+    return _publish(call, True)
+
+
+cdef int _change(Call call, Kind kind, bint subscribes) except -1:
+    cdef Channels channels = <Channels> call.command.service
+    cdef Buffer confirmations = Buffer(NULL, 0, 0)
+    cdef int arg
+    try:
+        if call.argc == 1:
+            channels.unsubscribe_all(call.client, kind, &confirmations)
+        for arg in range(1, call.argc):
+            if subscribes:
+                channels.subscribe(call.client, kind, call.argv[arg][:call.sizes[arg]], &confirmations)
+            else:
+                channels.unsubscribe(call.client, kind, call.argv[arg][:call.sizes[arg]], &confirmations)
+        if call.client.reply_mode == ON or call.in_unit:
+            return call.reply(confirmations.start, confirmations.size)
+        (<Dispatcher> call.dispatcher).commit(call)
+        return call.client.write(confirmations.start, confirmations.size)
+    finally:
+        close(&confirmations)
+
+
+cdef int subscribe(Call call) except -1:
+    return _change(call, CHANNEL, True)
+
+
+cdef int psubscribe(Call call) except -1:
+    return _change(call, PATTERN, True)
+
+
+cdef int ssubscribe(Call call) except -1:
+    if call.in_unit:
+        return call.reply_error(b"ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
+    return _change(call, SHARD_CHANNEL, True)
+
+
+cdef int unsubscribe(Call call) except -1:
+    return _change(call, CHANNEL, False)
+
+
+cdef int punsubscribe(Call call) except -1:
+    return _change(call, PATTERN, False)
+
+
+cdef int sunsubscribe(Call call) except -1:
+    return _change(call, SHARD_CHANNEL, False)
+
+
+BOTH = {"arity": 3, "group": "pubsub", "flags": PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, "needs": PubSub}
+
+compiled(
+    server_handler(publish), b"PUBLISH", "Sends a message to a channel's subscribers; returns how many got it here.",
+    since="2.0.0", complexity="O(N + M), N: subscribers, M: patterns that may match", **BOTH,
+)
+compiled(
+    server_handler(spublish), b"SPUBLISH", "Sends a message to a channel's subscribers within its shard.",
+    since="7.0.0", keys=[key(1, KeyFlag.NOT_KEY)], complexity="O(N), N: subscribers", **BOTH,
+)
+
+LEAVES = {"arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub}
+JOINS = LEAVES | {"arity": -2, "flags": LEAVES["flags"] | DENYOOM}
+OF_CHANNELS = {"since": "2.0.0", "complexity": "O(N), N: channels"}
+OF_PATTERNS = {"since": "2.0.0", "complexity": "O(N), N: patterns"}
+OF_SHARD = OF_CHANNELS | {"since": "7.0.0", "keys": [keys(1, KeyFlag.NOT_KEY)]}
+
+for handler, name, summary, declaration in (
+    (server_handler(subscribe), b"SUBSCRIBE", "Subscribes to channels.", JOINS | OF_CHANNELS),
+    (server_handler(psubscribe), b"PSUBSCRIBE", "Subscribes to all channels that match some patterns.", JOINS | OF_PATTERNS),
+    (server_handler(ssubscribe), b"SSUBSCRIBE", "Subscribes to channels of this shard.", JOINS | OF_SHARD),
+    (server_handler(unsubscribe), b"UNSUBSCRIBE", "Unsubscribes from the given channels, or from all channels.", LEAVES | OF_CHANNELS),
+    (server_handler(punsubscribe), b"PUNSUBSCRIBE", "Unsubscribes from the given patterns, or from all patterns.", LEAVES | OF_PATTERNS),
+    (
+        server_handler(sunsubscribe), b"SUNSUBSCRIBE", "Unsubscribes from the given shard channels, or from all shard channels.",
+        LEAVES | OF_SHARD,
+    ),
+):
+    compiled(handler, name, summary, **declaration)
