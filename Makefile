@@ -136,7 +136,7 @@ check: $(VENV)/installed-for-tests
 	@$(BIN)/ruff format --check .
 	@PATH="$(BIN):$$PATH" cython-lint node
 	@$(BIN)/mypy
-	@$(BIN)/lint-imports
+	@$(BIN)/python .ci/layers
 
 format: $(VENV)/installed-for-tests
 	@$(BIN)/ruff check --fix --quiet . ; $(BIN)/ruff format --quiet .

@@ -15,7 +15,6 @@ from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten
 from node.config.table import BY_NAME, CLUSTER_ENABLED, DIR, REPLICAOF, TABLE
-from node.observe.info_text import Item
 from node.values.glob import compile_glob
 
 T = TypeVar("T")
@@ -46,9 +45,10 @@ class Config:
         value: T = self._values[directive]
         return value
 
-    def source(self, directive: Directive[Any]) -> Item:
-        """A live source of the directive's value, for an INFO field."""
-        return Item(self._values, directive)
+    @property
+    def values(self) -> dict[Directive[Any], Any]:
+        """The live values, for INFO to read."""
+        return self._values
 
     def store(self, directive: Directive[T], value: T) -> None:
         """Set a value without checks or hooks: at startup, or after a command (REPLICAOF) has applied it."""

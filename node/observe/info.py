@@ -9,7 +9,7 @@ in the service that owns it:
 
     "total_forks": Of(self, "total"),  # an attribute
     "pubsub_channels": Size(self._channels),  # a length
-    "hz": config.source(directives.HZ),  # a directive
+    "hz": Item(config.values, directives.HZ),  # a directive
     "mem_allocator": "python",  # a constant
     "loading": lambda: self.active,  # a function's result, at ten times the cost
 

@@ -22,7 +22,7 @@ from node.observe import cpu_times
 from node.observe.clients_survey import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
-from node.observe.info import Fields, Info, Of, Size, Sources
+from node.observe.info import Fields, Info, Item, Of, Size, Sources
 from node.observe.memory import MemoryWatch, Usage, human, total_bytes
 from node.observe.stats import Stats
 from node.observe.totals import Totals
@@ -104,15 +104,15 @@ def _server(config: Config, identity: Identity) -> Sources:
         "server_mode": identity.mode,  # Valkey's name for it
         **_PLATFORM,
         "process_id": os.getpid(),
-        "process_supervised": config.source(directives.SUPERVISED),
+        "process_supervised": Item(config.values, directives.SUPERVISED),
         "run_id": Of(identity, "run_id"),
         "tcp_port": lambda: config[directives.PORT] or config[directives.TLS_PORT],
-        "hz": config.source(directives.HZ),
-        "configured_hz": config.source(directives.HZ),
+        "hz": Item(config.values, directives.HZ),
+        "configured_hz": Item(config.values, directives.HZ),
         "executable": sys.executable,
         "config_file": Of(config, "path"),
         "directives_without_effect": lambda: ",".join(sorted(config.without_effect)),
-        "availability_zone": config.source(directives.AVAILABILITY_ZONE),
+        "availability_zone": Item(config.values, directives.AVAILABILITY_ZONE),
     }
 
 
@@ -153,7 +153,7 @@ def _clients(observed: Observed) -> Sources:
     clients, config, blocked = observed.clients, observed.config, observed.blocked
     return {
         "connected_clients": lambda: len(clients) - clients.told.replicas,
-        "maxclients": config.source(directives.MAXCLIENTS),
+        "maxclients": Item(config.values, directives.MAXCLIENTS),
         "client_recent_max_input_buffer": Of(clients, "told.longest_input"),
         "client_recent_max_output_buffer": Of(clients, "told.longest_output"),
         "blocked_clients": Size(blocked),

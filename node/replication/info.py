@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from node.base.clock import Clock
 from node.config import table as directives
 from node.config.config import Config
-from node.observe.info import Fields, Info, Of
+from node.observe.info import Fields, Info, Item, Of
 from node.replication.backlog import Backlog
 from node.replication.confirmation import Confirmation
 from node.replication.follower import LinkState
@@ -35,7 +35,7 @@ def add_replication(info: Info, replication: Replication, config: Config, clock:
             "master_replid2": Of(stream, "replid2"),
             "master_repl_offset": Of(stream, "offset"),
             "second_repl_offset": Of(stream, "second_offset"),
-            "repl_backlog_size": config.source(directives.REPL_BACKLOG_SIZE),
+            "repl_backlog_size": Item(config.values, directives.REPL_BACKLOG_SIZE),
         },
     )
     info.add("replication", lambda: _of_backlog(stream.backlog))
