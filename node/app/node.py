@@ -7,10 +7,12 @@ the `wire_*` modules.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from node.app.parts import Parts
 from node.app.process import PidFile
-from node.app.run import Life, wire_saving
+from node.app.run import Life
+from node.app.wire_aof import reload_aof
 from node.app.wire_dispatch import wire_serving
 from node.app.wire_observe import observe
 from node.app.wire_routes import wire_routes
@@ -34,8 +36,8 @@ class Node(Parts):
         Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """
         super().__init__(config, lines or {}, as_sentinel=as_sentinel)
+        self.aof.reload = partial(reload_aof, self)
         wire_serving(self)
-        wire_saving(self)
         wire_scripts(self)
         wire_routes(self)
         self.metrics = observe(self)

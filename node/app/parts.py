@@ -15,15 +15,13 @@ from typing import TYPE_CHECKING
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
 from node.app.command_table import command_table
-from node.app.wire_aof import end_at_once, make_aof
 from node.app.wire_cluster import DataHost, cluster_deps, count_keys
 from node.app.wire_dispatch import make_dispatcher, make_io_threads
 from node.app.wire_eviction import make_eviction
-from node.app.wire_replication import make_replication
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
-from node.base.timers import Timer, Timers
+from node.base.timers import Timers
 from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.client.registry import Clients
@@ -67,11 +65,15 @@ from node.observe.memory_report import MemoryReport
 from node.observe.monitor import Monitors
 from node.observe.slot_counters import SlotCounters
 from node.observe.stats import Stats
+from node.persistence.aof.service import Aof
+from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Forks
 from node.persistence.loading import Loading
 from node.persistence.reload import Reload
 from node.persistence.saving import SaveError, Saving
-from node.persistence.snapshot import Snapshots
+from node.persistence.snapshot import Snapshots, StreamPosition
+from node.replication.service import Replication
+from node.replication.stream import Stream
 from node.scripting.service import Scripting
 from node.server.containment import Containment
 from node.server.cron import Cron
@@ -99,7 +101,6 @@ class Parts:
         self.config = config
         self.as_sentinel = as_sentinel
         self.log = open_log(config, self._role_letter)
-        self.die = end_at_once(self.log)
         self.migrations: Migrations | None = None
         self._make_foundation()
         self._make_clients()
@@ -141,8 +142,11 @@ class Parts:
         except SaveError as failed:
             raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
 
-    def _after_ms(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
-        return self.timers.at(self.clock.update_steady() + delay_ms, callback)
+    def _has_primary(self) -> bool:
+        return not self.replication.is_primary
+
+    def _snapshot_position(self) -> StreamPosition | None:
+        return None if self.is_importing() else self.replication.position()
 
     def _role_letter(self) -> str:
         if self.as_sentinel:
@@ -154,7 +158,7 @@ class Parts:
         config = self.config
         self.clock = Clock()
         self.stats = Stats()
-        self.errors = InternalErrors(self.log, self.stats, self.die)
+        self.errors = InternalErrors(self.log, self.stats, self.log.die)
         self.server_state = ServerState()
         self.changes = Changes()
         self.policy = Policy()
@@ -167,7 +171,7 @@ class Parts:
         self.disposal = Disposal()
         self.loop = EventLoop(self.clock)
         self.timers = Timers(self.clock, self.loop.settle)
-        self.faults = Faults(self._after_ms)
+        self.faults = Faults(self.timers.after)
         self.identity = Identity(config, self.is_replica, as_sentinel=self.as_sentinel)
         self.tls = Tls(config, self.log)
 
@@ -228,30 +232,35 @@ class Parts:
 
     def _make_storage(self) -> None:
         """Persistence and replication, both of which also carry the function libraries."""
-        config = self.config
+        config, log = self.config, self.log
         self.forks = Forks(self.log)
         self.loading = Loading(self.server_state)
         self.accesses = Accesses(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(
             self.databases, self.log, self.forks, self.scripting.texts, self.accesses.usage
         )
-        self.replication = make_replication(self)
-        self.loop.writers.append(self.replication.primary.flush)
-        self.aof = make_aof(self)
-        self.replication.primary.confirmation.write_out = self.aof.writer.write_out
+        stream = Stream()
+        writer = AofWriter(
+            config, log, self.clock, self.server_state, self.forks, self.propagation, self.loop, self.faults,
+            stream.get_offset, self._has_primary,
+        )  # fmt: skip
+        self.aof = Aof(
+            config, log, self.clock, self.databases, self.propagation, self.loop, self.forks, self.snapshots,
+            writer, self.is_importing,
+        )  # fmt: skip
+        self.cron.every_round.append(self.aof.tick)
+        self.cron.due_in_s.append(writer.due_in_s)
         self.saving = Saving(
-            config,
-            self.log,
-            self.clock,
-            self.server_state,
-            self.changes,
-            self.forks,
-            self.snapshots,
-            self.loop.settle,
-            lambda: None if self.is_importing() else self.replication.position(),
-            lambda: not self.replication.is_primary,
-            self.die,
-        )
+            config, log, self.clock, self.server_state, self.changes, self.forks, self.snapshots,
+            self.loop.settle, self._snapshot_position, self._has_primary, log.die,
+        )  # fmt: skip
+        self.loads = Loads(config, self.clients, self.loop.settle)
+        self.replication = Replication(
+            config, log, self.clock, self.stats, self.server_state, self.clients, self.timers, self.databases,
+            self.changes, self.policy, self.disposal, self.propagation.sinks, self.accesses, self.faults,
+            self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.scripting, stream,
+            self.new_client, lambda: self.dispatcher, self.is_importing,
+        )  # fmt: skip
         self.lifecycle = Lifecycle(
             self.log,
             config,
@@ -274,7 +283,6 @@ class Parts:
             from node.app.wire_slot_migration import make_migrations
 
             self.migrations = make_migrations(self, self.cluster)
-        self.loads = Loads(self.config, self.clients, self.loop.settle)
         self.searches = Searches(self.config, self.clients, self.loop.settle)
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
@@ -290,6 +298,7 @@ class Parts:
         self.loop.now_and_then.append(cluster.wake)
         self.loop.before_sleep.append(cluster.end_of_turn)
         self.pubsub.forward = cluster.publish
+        self.replication.follower.cluster = cluster
         return cluster
 
     def routes_changed(self) -> None:
@@ -307,7 +316,7 @@ class Parts:
             ),
             self.apply_changes,
             self.loop.settle,
-            is_replica=lambda: not self.replication.is_primary,
+            is_replica=self._has_primary,
             in_cluster=self.cluster is not None,
         )
 
@@ -355,7 +364,7 @@ class Parts:
             self.admission,
             self.acl,
             self.tls,
-            self._after_ms,
+            self.timers.after,
         )
 
     def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:

@@ -31,12 +31,6 @@ _RESERVE_BYTES = 16 << 20
 """Address space that is released on MemoryError, for the final save. It is never written, so takes no RAM."""
 
 
-def wire_saving(parts: Parts) -> None:
-    """Lets the cron trigger saves at the save points."""
-    parts.cron.every_round.append(parts.saving.tick)
-    parts.cron.due_in_s.append(parts.saving.due_in_s)
-
-
 async def load_data(parts: Parts) -> None:
     """Loads the append-only file if appendonly is on, else the snapshot. Raises AofError, LoadError.
 

@@ -1,75 +1,13 @@
-"""Wires the append-only file into the node: creating it, loading it, and its INFO fields."""
+"""Loads the append-only file into a node, and lists its INFO fields."""
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
-
+from node.app.parts import Parts
 from node.config import table as directives
 from node.observe.info import Fields, Of, Sources
-from node.observe.log import Log
-from node.persistence.aof.commands import data_set_commands
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.replay import Replay, load_directory, load_directory_now
-from node.persistence.aof.service import Aof, AofDeps
-from node.persistence.aof.writer import AofWriter, WriterDeps
-from node.rdb.primitives import FieldExpiry
-
-if TYPE_CHECKING:
-    from node.app.parts import Parts
-
-
-def end_at_once(log: Log) -> Callable[[str], None]:
-    """A callback that exits the process when continuing could lose acknowledged writes."""
-
-    def die(why: str) -> None:
-        log.warning(why)
-        os._exit(1)
-
-    return die
-
-
-def make_aof(node: Parts) -> Aof:
-    """Creates the AOF service and its writer, and connects them to replication."""
-    config, log, propagation, loop, replication = (
-        node.config,
-        node.log,
-        node.propagation,
-        node.loop,
-        node.replication,
-    )
-
-    def pieces(as_rdb: bool, wrote: Callable[[int], None]) -> Iterator[bytes]:
-        field_expiry = FieldExpiry(config[directives.RDB_FIELD_EXPIRY])
-        if as_rdb:
-            return node.snapshots.pieces(aof_base=True, field_expiry=field_expiry, wrote=wrote)
-        stamp_s = node.clock.now_ms // 1000 if config[directives.AOF_TIMESTAMP_ENABLED] else None
-        return data_set_commands(node.databases, node.snapshots.functions(), stamp_s, wrote, field_expiry)
-
-    writer_deps = WriterDeps(
-        sinks=propagation.sinks,
-        files=propagation.files,
-        writers=loop.writers,
-        offset=replication.stream.get_offset,
-        is_replica=lambda: not replication.is_primary,
-        settle=loop.settle,
-        die=end_at_once(log),
-        before_sync=node.faults.before_sync,
-    )
-    writer = AofWriter(config, log, node.clock, node.server_state, node.forks, writer_deps)
-    deps = AofDeps(
-        pieces=pieces,
-        in_unit=lambda: propagation.depth > 0 or node.is_importing(),
-        settle=loop.settle,
-        reload=lambda: reload_aof(node),
-    )
-    aof = Aof(config, log, node.forks, writer, deps)
-    replication.on_data_replaced.append(aof.start_anew)
-    writer.on_synced.append(replication.follower.more_is_synced)
-    node.cron.every_round.append(aof.tick)
-    node.cron.due_in_s.append(writer.due_in_s)
-    return aof
+from node.persistence.aof.service import Aof
 
 
 def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
@@ -118,7 +56,7 @@ def reload_aof(node: Parts) -> None:
         cut = node.config[directives.AOF_LOAD_TRUNCATED]
         load_directory_now(aof.directory, new_replay(node, at_once=True), cut_torn_tail=cut)
     except AofError as wrong:
-        end_at_once(log)(str(wrong))
+        log.die(str(wrong))
     node.replication.choose_expiry()
     node.watches.all_replaced()
     log.warning("Append Only File loaded by DEBUG LOADAOF")

@@ -69,6 +69,8 @@ def wire_serving(parts: Parts) -> None:
     parts.loop.now_and_then.append(parts.cron.keep_up)
     parts.replication.on_role_change.append(parts.cron.stir)
     parts.cron.every_second.append(parts.server.tend)
+    parts.cron.every_round.append(parts.saving.tick)
+    parts.cron.due_in_s.append(parts.saving.due_in_s)
     _follow_settings(parts)
 
 

@@ -29,6 +29,10 @@ class Timers(Timetable):
         self._settle = settle
         self._sleep: trio.CancelScope | None = None
 
+    def after(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
+        """Calls back after a delay, outside any command."""
+        return self.at(self._clock.update_steady() + delay_ms, callback)
+
     def wake(self) -> None:
         """Wakes the task, because a timer is due before its sleep ends."""
         if self._sleep is not None:

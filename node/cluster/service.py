@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeGuard, TypeVar
 
 import trio
 
+from gossip.admin import FailoverMode
 from gossip.core import Core
 from gossip.effects import (
     BecomePrimary,
@@ -353,6 +354,22 @@ class Cluster:
                 deps.flush_all()
             case Deliver(channel=channel, payload=payload, sharded=sharded):
                 deps.deliver(channel, payload, sharded)
+
+    # What replication asks (node.replication.apply.Membership)
+
+    @property
+    def node_id(self) -> bytes:
+        return self.core.state.me.node_id.encode()
+
+    def reachable_replicas(self) -> int:
+        return sum(not each.unreachable for each in self.core.state.me.replicas)
+
+    def replace_primary(self) -> None:
+        """Forces a failover when our primary has lost data that we have: see replica-refuse-empty-primary."""
+        try:
+            self.order(lambda core, now_ms: core.failover(FailoverMode.FORCE, now_ms))
+        except CommandError as refused:
+            self._log.warning(f"No fail-over: {refused.text.decode()}")
 
     def may_confirm(self) -> bool:
         """Whether this replica may acknowledge its data now."""

@@ -97,6 +97,11 @@ class Log:
         if self._least <= _WARNING:
             self._line(_WARNING, message)
 
+    def die(self, why: str) -> None:
+        """Logs a warning and exits the process at once: continuing could lose acknowledged writes."""
+        self.warning(why)
+        os._exit(1)
+
     def raw(self, text: str) -> None:
         """Text without a prefix (the banner), at level notice."""
         if self._least <= _NOTICE:

@@ -15,16 +15,18 @@ its commands rely on the keys it had.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import NamedTuple
+from collections.abc import Callable
+from typing import Protocol
 
 import trio
 
 from node.base.timers import next_second
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
+from node.key_migration.loads import Loads
 from node.keyspace.database import Policy
 from node.net.loop import EventLoop
+from node.persistence.aof.service import Aof
 from node.replication.reader import StreamReader
 from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
@@ -37,19 +39,14 @@ _ACK = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
 _ACK_SYNCED = b"*5" + _ACK[2:] + b"$4\r\nFACK\r\n$%d\r\n%b\r\n"
 
 
-class ApplierDeps(NamedTuple):
-    """What applying needs of the rest of the node.
+class Membership(Protocol):
+    """What replication asks of the cluster service above it."""
 
-    `prepare` does part of a long request's work in advance, in slices: it builds the value of a big RESTORE.
-    """
-
-    loop: EventLoop
-    dispatcher: Callable[[], Dispatcher]
-    prepare: Callable[[Client, list[bytes]], Awaitable[None]]
-    write_out: Callable[[], str]  # writes pending changes to our append-only file; returns the error, if any
-    written_offset: Callable[[], int]  # the stream offset that this file has; without a file, the applied one
-    synced_offset: Callable[[], int | None]  # the stream offset that our append-only file has on disk
-    may_acknowledge: Callable[[], bool]  # False while a replica with less data may replace the primary
+    @property
+    def node_id(self) -> bytes: ...
+    def may_confirm(self) -> bool: ...
+    def reachable_replicas(self) -> int: ...
+    def replace_primary(self) -> None: ...
 
 
 class Applier(StreamReader):
@@ -64,15 +61,23 @@ class Applier(StreamReader):
         stream: Stream,
         policy: Policy,
         refusals: Refusals,
-        deps: ApplierDeps,
+        dispatcher: Dispatcher,
+        loop: EventLoop,
+        aof: Aof,
+        loads: Loads,
+        cluster: Membership | None,
         on_refusal: Callable[[StreamError], None],
     ) -> None:
-        super().__init__(client, stream, policy, deps.dispatcher())
+        super().__init__(client, stream, policy, dispatcher)
         self.slice_ns = SLICE_NS
         self._stream = stream
         self._policy = policy
         self._refusals = refusals
-        self._deps = deps
+        self._execute = dispatcher.execute
+        self._loop = loop
+        self._aof = aof
+        self._loads = loads
+        self._cluster = cluster
         self._on_refusal = on_refusal
         self._peer = client.address.decode()
         self._is_polled = False
@@ -122,7 +127,7 @@ class Applier(StreamReader):
             await self.feed(data)
             while not self.client.closing:
                 self._needs_task, self._is_polled = trio.Event(), True
-                self._deps.loop.add(self.socket.fileno(), self)
+                self._loop.add(self.socket.fileno(), self)
                 await self._needs_task.wait()
                 await self.feed(b"")
         except StreamError as bad:
@@ -138,7 +143,7 @@ class Applier(StreamReader):
                 if self.is_awaited:
                     self.acknowledge()
             finally:
-                self._deps.loop.settle()
+                self._loop.settle()
             if is_done:
                 return
             await trio.lowlevel.checkpoint()
@@ -150,7 +155,7 @@ class Applier(StreamReader):
     def _stop_polling(self) -> None:
         if self._is_polled:
             self._is_polled = False
-            self._deps.loop.remove(self.socket.fileno())
+            self._loop.remove(self.socket.fileno())
 
     def hung_up(self) -> None:
         self.readable()  # finds the reason
@@ -167,13 +172,13 @@ class Applier(StreamReader):
         self.fail(TimedOut(self._peer, f"MASTER timeout: no data nor PING received for {timeout_s()} s"))
 
     async def _restore(self, request: list[bytes]) -> bool:
-        await self._deps.prepare(self.client, request)
+        await self._loads.prepare(self.client, request)
         self.long_restore = None
         if self.client.closing:
             return True
         self._policy.obeys = True
         try:
-            reply = self._deps.dispatcher().execute(self.client, request)
+            reply = self._execute(self.client, request)
         finally:
             self._policy.obeys = False
         self.finish(request[0], reply)
@@ -212,12 +217,14 @@ class Applier(StreamReader):
                 await trio.sleep(ACK_AGAIN_S)
 
     def _send_ack(self) -> bool:
-        deps = self._deps
-        if not deps.may_acknowledge() or self.client.closing or (self._unsent_ack and not self._send()):
+        aof, cluster = self._aof, self._cluster
+        if cluster is not None and not cluster.may_confirm():
+            return False  # a replica with less data may replace the primary
+        if self.client.closing or (self._unsent_ack and not self._send()):
             return False
         if self.is_awaited:  # writes that an fsync has postponed would be left out
-            deps.write_out()
-        offset, synced_offset = b"%d" % deps.written_offset(), deps.synced_offset()
+            aof.writer.write_out()
+        offset, synced_offset = b"%d" % aof.writer.offset_to_acknowledge, aof.synced_offset()
         if synced_offset is None:
             self._unsent_ack = _ACK % (len(offset), offset)
         else:

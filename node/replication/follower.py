@@ -22,26 +22,30 @@ Source: https://redis.io/docs/management/replication/; the log lines are Redis 7
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
 import trio
 
 from node.base.clock import Clock
+from node.base.faults import Faults
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
+from node.dispatch.dispatcher import Dispatcher
+from node.key_migration.loads import Loads
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
+from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.log import Log
 from node.observe.stats import Stats
+from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
 from node.persistence.snapshot import PIECE_BYTES
 from node.rdb.errors import RdbError
-from node.replication.apply import Applier, ApplierDeps
+from node.replication.apply import Applier, Membership
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
 from node.replication.full_sync import FullSync, way_of
 from node.replication.handshake import Continue, FullResync, Introduction, Refused, ask, greet
@@ -55,9 +59,10 @@ from node.resp.stream import (
     ConnectError,
     LinkError,
     TimedOut,
-    TlsClient,
     connect,
 )
+from node.scripting.service import Scripting
+from node.tls.contexts import Tls
 
 CONNECT_TIMEOUT_S = 5.0
 HELD_S = 1.0  # a link that lasted this long counts as stable
@@ -83,25 +88,11 @@ class Handover(Protocol):
     def refused(self) -> None: ...
 
 
-@dataclass
-class FollowerDeps:
-    """What following a primary needs of the rest of the node."""
-
-    applier: ApplierDeps
-    accesses: Accesses
-    take_functions: Callable[[list[bytes]], None]  # replaces all libraries with a snapshot's
-    replace_primary: Callable[[], None]  # called when the primary has lost data that we still have
-    may_reach: Callable[[str, int], bool]  # takes host and port; False while an injected fault blocks them
-    tls: Callable[[], TlsClient | None]  # the TLS settings for the next connection
-    hurry_sync: Callable[[], None]
-    node_id: Callable[[], bytes]  # in the cluster, empty without one
-    die: Callable[[str], None]  # ends the process at once
-
-
 class Follower:
     """`primary` is the address to follow, or None. `on_link` is called when `is_up` changes, and
     `on_replaced` when a snapshot has replaced the data. `on_new_history` is called when the replication id
-    changes, so that our own replicas must sync again.
+    changes, so that our own replicas must sync again. `dispatcher` returns the dispatcher, which is created
+    later. The cluster service sets `cluster`.
     """
 
     def __init__(
@@ -122,9 +113,24 @@ class Follower:
         on_link: Callable[[], None],
         on_replaced: Callable[[], None],
         on_new_history: Callable[[], None],
-        deps: FollowerDeps,
+        accesses: Accesses,
+        faults: Faults,
+        tls: Tls,
+        loop: EventLoop,
+        aof: Aof,
+        loads: Loads,
+        scripting: Scripting,
+        dispatcher: Callable[[], Dispatcher],
     ) -> None:
-        self.deps = deps
+        self.cluster: Membership | None = None
+        self._accesses = accesses
+        self._faults = faults
+        self._tls = tls
+        self._loop = loop
+        self._aof = aof
+        self._loads = loads
+        self._scripting = scripting
+        self._dispatcher = dispatcher
         self._loading = loading
         self._config = config
         self._log = log
@@ -147,7 +153,7 @@ class Follower:
         self._db_index = 0  # the stream's selected database while there is no link
         self._first_db_index = 0  # the database in which the next primary's stream starts
         self._data_ms: int | None = None  # when our data last matched the primary's
-        self._refusals = Refusals(config, log, stats, deps.die)
+        self._refusals = Refusals(config, log, stats, log.die)
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
@@ -296,10 +302,10 @@ class Follower:
 
     def _replace_primary(self) -> None:
         """Takes over from a primary that has lost its data, unless this replica lacks writes itself."""
-        if not self.stuck:
-            self.deps.replace_primary()
-        else:
+        if self.stuck:
             self._log.warning(f"This replica will not take over, because it lacks writes: {self.stuck}")
+        elif self.cluster is not None:
+            self.cluster.replace_primary()
 
     def _held(self) -> bool:
         """Whether the connection that has just ended was stable."""
@@ -313,14 +319,14 @@ class Follower:
         log.notice(f"Connecting to MASTER {host}:{port}")
         self._set_state(LinkState.CONNECTING)
         log.notice("MASTER <-> REPLICA sync started")
-        if not self.deps.may_reach(host, port):
+        if not self._faults.may_reach(host, port):
             raise ConnectError(f"{host}:{port}", "cut off by DEBUG FAULT")
         connection = await connect(
             host,
             port,
             timeout_s=min(CONNECT_TIMEOUT_S, timeout_s),
             local_host=config[directives.BIND_SOURCE_ADDR] or None,
-            tls=self.deps.tls(),
+            tls=self._tls.to_primary(),
         )
         try:
             self._set_state(LinkState.HANDSHAKE)
@@ -366,7 +372,7 @@ class Follower:
             password=config[directives.MASTERAUTH],
             port=self._own_port(),
             ip=config[directives.REPLICA_ANNOUNCE_IP].encode(),
-            node_id=self.deps.node_id(),
+            node_id=b"" if self.cluster is None else self.cluster.node_id,
         )
 
     # Synchronisation
@@ -375,7 +381,7 @@ class Follower:
         """Runs a full sync. Returns the bytes received after the snapshot."""
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
-            self._databases, self._changes, self._policy, self.deps.accesses,
+            self._databases, self._changes, self._policy, self._accesses,
             skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
         )  # fmt: skip
@@ -399,7 +405,7 @@ class Follower:
         self._stream.adopt(answer.replid, answer.offset, self._config[directives.REPL_BACKLOG_SIZE])
         self.stuck = ""
         self._db_index = loader.stream_db
-        self.deps.take_functions(loader.functions)
+        self._scripting.take(loader.functions)
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")
         for database in old:
@@ -451,8 +457,9 @@ class Follower:
         client.db = client.databases[min(self._db_index, len(client.databases) - 1)]
         self._clock.update_steady()
         applier = self.applier = Applier(
-            client, self._stream, self._policy, self._refusals, self.deps.applier, self._get_stuck
-        )
+            client, self._stream, self._policy, self._refusals, self._dispatcher(), self._loop, self._aof,
+            self._loads, self.cluster, self._get_stuck,
+        )  # fmt: skip
         self.gave_up_data = False
         self._data_of = self.primary
         self._connected_at_s = trio.current_time()

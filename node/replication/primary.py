@@ -42,7 +42,7 @@ class Primary(Sender):
     """`makes_stream` returns whether the stream is produced here (a primary) or relayed (a replica).
 
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
-    `may_cut` returns whether a snapshot taken now would hold all of the stream's changes. `selected_db`
+    `is_importing` returns whether a snapshot taken now would lack a slot import's keys. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
     `abort` is `Clients.abort`.
     """
@@ -61,7 +61,7 @@ class Primary(Sender):
         spawn: Spawn,
         makes_stream: Callable[[], bool],
         expected: Callable[[], int | None],
-        may_cut: Callable[[], bool],
+        is_importing: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
         abort: Callable[[Exception, list[Client]], None],
@@ -95,7 +95,7 @@ class Primary(Sender):
         )
         self._selected_db = selected_db
         self._on_backlog = on_backlog
-        self._may_cut = may_cut
+        self._is_importing = is_importing
         state_inputs = (
             directives.MIN_REPLICAS_TO_WRITE,
             directives.MIN_REPLICAS_MAX_LAG,
@@ -207,7 +207,7 @@ class Primary(Sender):
     def start_waiting(self) -> None:
         """Serves the replicas that wait for a snapshot, if it is time."""
         waiting = self.replicas.waiting()
-        if not waiting or self._transfer is not None or not self._may_cut():
+        if not waiting or self._transfer is not None or self._is_importing():
             return
         self.flush()  # the snapshot includes what was fed so far, which must not be sent after it
         for replica in waiting:

@@ -16,25 +16,33 @@ import trio
 
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers, next_second
 from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
 from node.config import table as directives
 from node.config.config import Config
+from node.dispatch.dispatcher import Dispatcher
+from node.key_migration.loads import Loads
 from node.keyspace.changes import Changes, Sink
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
+from node.net.loop import EventLoop
+from node.observe.access import Accesses
 from node.observe.log import Log
 from node.observe.stats import Stats
+from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.failover import Failover
-from node.replication.follower import Follower, FollowerDeps
+from node.replication.follower import Follower
 from node.replication.primary import Primary
 from node.replication.replicas import Replica, State
 from node.replication.stream import Stream
 from node.resp.encode import command, error
+from node.scripting.service import Scripting
+from node.tls.contexts import Tls
 
 UNBLOCKED = error(
     b"UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
@@ -44,11 +52,10 @@ Task = Callable[[], Awaitable[None]]
 
 
 class Replication:
-    """One per node. `sinks` is the list from `node.dispatch.propagation`. `expected_replicas` returns how
-    many replicas this node should have, or None if unknown. `may_cut` returns whether a snapshot may be taken
-    now.
+    """One per node. `sinks` is the list from `node.dispatch.propagation`. `is_importing` returns whether a
+    slot import has staged keys. `dispatcher` returns the dispatcher, which is created later.
 
-    Services register callbacks in `on_role_change`, `on_link_session` (a new client represents the primary)
+    Services register callbacks in `on_role_change`, `on_link_client` (a new client represents the primary)
     and `on_data_replaced` (the data set was replaced, so every key may have changed).
     """
 
@@ -66,13 +73,19 @@ class Replication:
         policy: Policy,
         disposal: Disposal,
         sinks: list[Sink],
-        snapshots: Snapshots,
-        new_client: Callable[[int], Client],
-        settle: Callable[[], None],
+        accesses: Accesses,
+        faults: Faults,
+        tls: Tls,
+        loop: EventLoop,
         loading: Loading,
-        expected_replicas: Callable[[], int | None],
-        may_cut: Callable[[], bool],
-        deps: FollowerDeps,
+        snapshots: Snapshots,
+        aof: Aof,
+        loads: Loads,
+        scripting: Scripting,
+        stream: Stream,
+        new_client: Callable[[int], Client],
+        dispatcher: Callable[[], Dispatcher],
+        is_importing: Callable[[], bool],
     ) -> None:
         self._config = config
         self._log = log
@@ -83,18 +96,17 @@ class Replication:
         self._policy = policy
         self._sinks = sinks
         self._make_client = new_client
-        self._settle = settle
+        self._loop = loop
         self._nursery: trio.Nursery | None = None
         self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
-        self.expected_replicas = expected_replicas
         self._withheld = False  # whether replicas are refused
         self.on_role_change: list[Callable[[], None]] = []
         self.on_data_replaced: list[Callable[[], None]] = []
         self.on_link_client: list[Callable[[Client], None]] = []
-        self.stream = Stream()
+        self.stream = stream
         self.primary = Primary(
-            config, log, clock, stats, server_state, timers, self.stream, snapshots, settle, self._spawn,
-            lambda: self.is_primary, lambda: self.expected_replicas(), may_cut,
+            config, log, clock, stats, server_state, timers, stream, snapshots, loop.settle, self._spawn,
+            lambda: self.is_primary, lambda: self.expected_replicas(), is_importing,
             lambda: 0 if self.is_primary else self.follower.selected_db,
             self._choose_sink, clients.abort,
         )  # fmt: skip
@@ -102,10 +114,15 @@ class Replication:
             config, log, clock, stats, self.stream, databases, changes, policy, disposal,
             self._new_link_client,
             clients.remove, self.primary.flush, loading,
-            self._update_guards, self._data_replaced, self.primary.drop_replicas, deps,
+            self._update_guards, self._data_replaced, self.primary.drop_replicas,
+            accesses, faults, tls, loop, aof, loads, scripting, dispatcher,
         )  # fmt: skip
         self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
         self.follower.failover = self.failover
+        self.primary.confirmation.write_out = aof.writer.write_out
+        self.on_data_replaced.append(aof.start_anew)
+        aof.writer.on_synced.append(self.follower.more_is_synced)
+        loop.writers.append(self.primary.flush)
         clients.on_removed.append(self.primary.closed)
         config.on_change_of(
             (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_guards
@@ -167,6 +184,11 @@ class Replication:
     def replicas_in_step(self) -> int:
         """The number of replicas that have acknowledged having our data."""
         return self.primary.in_step()
+
+    def expected_replicas(self) -> int | None:
+        """How many replicas this node should have; None outside a cluster."""
+        cluster = self.follower.cluster
+        return None if cluster is None else cluster.reachable_replicas()
 
     # Orders
 
@@ -339,7 +361,7 @@ class Replication:
         self._log.notice(f"Perform auto failover to replica {node_id.decode()} on shutdown.")
         self.stream.feed_bare([b"CLUSTER", b"FAILOVER", b"FORCE", b"REPLICAID", node_id])
         self.primary.flush()
-        self._settle()
+        self._loop.settle()
 
     # Tasks
 

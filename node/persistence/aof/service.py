@@ -13,45 +13,58 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import NamedTuple
 
 import trio
 
+from node.base.clock import Clock
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError
+from node.dispatch.propagation import PropagationLog
+from node.keyspace.database import Database
+from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.persistence import files
+from node.persistence.aof.commands import data_set_commands
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff, RewriteFigures
 from node.persistence.aof.states import NEXT, Event, State
 from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Child, ChildError, Forks, Reporter
+from node.persistence.snapshot import Snapshots
+from node.rdb.primitives import FieldExpiry
 
 CHILD_KIND = "aof"
 
-Pieces = Callable[[bool, Callable[[int], None]], Iterator[bytes]]
-"""Yields the data set as RDB or (False) as commands; the callback gets the number of newly written keys."""
-
-
-class AofDeps(NamedTuple):
-    """What switching and rewriting need of the rest of the node."""
-
-    pieces: Pieces
-    in_unit: Callable[[], bool]  # whether a transaction, a script or an import is half done
-    settle: Callable[[], None]
-    reload: Callable[[], None]  # DEBUG LOADAOF
-
 
 class Aof:
-    """One per node."""
+    """One per node. `is_importing` returns whether a slot import has staged keys."""
 
-    def __init__(self, config: Config, log: Log, forks: Forks, writer: AofWriter, deps: AofDeps) -> None:
+    reload: Callable[[], None]  # DEBUG LOADAOF; it needs the whole node, so node.app.wire_aof sets it
+
+    def __init__(
+        self,
+        config: Config,
+        log: Log,
+        clock: Clock,
+        databases: list[Database],
+        propagation: PropagationLog,
+        loop: EventLoop,
+        forks: Forks,
+        snapshots: Snapshots,
+        writer: AofWriter,
+        is_importing: Callable[[], bool],
+    ) -> None:
         self._config = config
         self._log = log
         self._forks = forks
-        self._deps = deps
+        self._clock = clock
+        self._databases = databases
+        self._propagation = propagation
+        self._loop = loop
+        self._snapshots = snapshots
+        self._is_importing = is_importing
         self.writer = writer
         self.directory = AofDirectory(
             config[directives.DIR],
@@ -60,7 +73,6 @@ class Aof:
             log.notice,
         )
         self.state = State.OFF
-        self.reload = deps.reload
         self._child: Child | None = None
         self._nursery: trio.Nursery | None = None
         self.rewrites = RewriteFigures()
@@ -72,6 +84,18 @@ class Aof:
     def _pass(self, event: Event) -> None:
         """Moves to the next state according to the transition table."""
         self.state = NEXT[self.state][event]
+
+    def _in_unit(self) -> bool:
+        """Whether a transaction, a script or an import is half done."""
+        return self._propagation.depth > 0 or self._is_importing()
+
+    def _pieces(self, as_rdb: bool, wrote: Callable[[int], None]) -> Iterator[bytes]:
+        """The data set as RDB or as commands; `wrote` gets the number of newly written keys."""
+        field_expiry = FieldExpiry(self._config[directives.RDB_FIELD_EXPIRY])
+        if as_rdb:
+            return self._snapshots.pieces(aof_base=True, field_expiry=field_expiry, wrote=wrote)
+        stamp_s = self._clock.now_ms // 1000 if self._config[directives.AOF_TIMESTAMP_ENABLED] else None
+        return data_set_commands(self._databases, self._snapshots.functions(), stamp_s, wrote, field_expiry)
 
     # Queries
 
@@ -120,7 +144,7 @@ class Aof:
         """Writes out all that was fed. Raises AofError if there are no files yet, or the write fails."""
         if self.state is not State.ON:
             raise AofError("There is no append-only file, or its first base file is not complete yet")
-        if self._deps.in_unit():
+        if self._in_unit():
             raise AofError("A transaction or a migration is in progress, and its changes are in no file yet")
         if refusal := self.writer.write_out():
             raise AofError(f"Error writing to the AOF file: {refusal}")
@@ -130,7 +154,7 @@ class Aof:
     def tick(self) -> None:
         """Called by the cron."""
         self.writer.tick()
-        if self._forks.kind or self._deps.in_unit():
+        if self._forks.kind or self._in_unit():
             return
         if self.scheduled or self._has_grown():
             self.scheduled = False
@@ -166,7 +190,7 @@ class Aof:
         """
         if self._child is not None:
             raise AofError("Background append only file rewriting already in progress")
-        if self._forks.kind or self._deps.in_unit() or self._nursery is None:
+        if self._forks.kind or self._in_unit() or self._nursery is None:
             self.scheduled = True
             self.back_off.reset()
             return False
@@ -195,11 +219,13 @@ class Aof:
             self.writer.attach(self.directory.temporary_increment())
         as_rdb = self._config[directives.AOF_USE_RDB_PREAMBLE]
         incremental = self._config[directives.AOF_REWRITE_INCREMENTAL_FSYNC]
-        path, pieces = self.directory.temporary_base(), self._deps.pieces
+        path = self.directory.temporary_base()
+
+        def write_base(reporter: Reporter) -> None:
+            files.write(path, self._pieces(as_rdb, reporter.wrote), incremental_fsync=incremental)
+
         try:
-            self._child = self._forks.start(
-                CHILD_KIND, lambda reporter: _write_in_child(path, pieces, as_rdb, incremental, reporter)
-            )
+            self._child = self._forks.start(CHILD_KIND, write_base)
         except OSError:
             if first:
                 self._detach()
@@ -237,7 +263,7 @@ class Aof:
         else:
             self._log.notice("Background AOF rewrite finished successfully")
             await self._remove_history()
-        self._deps.settle()
+        self._loop.settle()
 
     def _install(self, path: str, suffix: str) -> str:
         """Makes a rewrite's file the base; returns an error message, or "" on success."""
@@ -279,7 +305,7 @@ class Aof:
             path = directory.temporary_base()
             as_rdb = self._config[directives.AOF_USE_RDB_PREAMBLE]
             try:
-                files.write(path, self._deps.pieces(as_rdb, _unheard), incremental_fsync=False)
+                files.write(path, self._pieces(as_rdb, _unheard), incremental_fsync=False)
             except OSError as failed:
                 raise AofError(f"Write error writing append only file {path}: {failed.strerror}") from failed
             directory.install_base(path, "rdb" if as_rdb else "aof", first=False, keep=0)
@@ -317,7 +343,7 @@ class Aof:
                 "Stopping background AOF and starting a rewrite now."
             )
             self._abandon_rewrite()
-        if self._forks.kind or self._deps.in_unit() or self._nursery is None:
+        if self._forks.kind or self._in_unit() or self._nursery is None:
             self.scheduled = True
             self._log.notice(
                 "AOF was enabled but there is already another background operation. "
@@ -360,12 +386,6 @@ class Aof:
             self._abandon_rewrite()
         self.writer.close()
         self.directory.close()
-
-
-def _write_in_child(
-    path: str, pieces: Pieces, as_rdb: bool, incremental_fsync: bool, reporter: Reporter
-) -> None:
-    files.write(path, pieces(as_rdb, reporter.wrote), incremental_fsync=incremental_fsync)
 
 
 def _unheard(_keys: int) -> None:

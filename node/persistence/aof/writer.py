@@ -28,10 +28,12 @@ from typing import NamedTuple
 import trio
 
 from node.base.clock import Clock
+from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.changes import Sink
+from node.dispatch.propagation import PropagationLog
+from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.persistence.aof.appender import Appender, AppendError
 from node.persistence.aof.buffer import AofBuffer
@@ -49,25 +51,10 @@ class Position(NamedTuple):
     offset: int
 
 
-class WriterDeps(NamedTuple):
-    """What writing needs of the rest of the node.
-
-    `sinks` and `files` are lists from node.dispatch.propagation; `writers` belongs to the event loop.
-    `offset` returns the replication offset. `die` exits the process immediately.
-    """
-
-    sinks: list[Sink]
-    files: list[Sink]
-    writers: list[Callable[[], None]]
-    offset: Callable[[], int]
-    is_replica: Callable[[], bool]
-    settle: Callable[[], None]
-    die: Callable[[str], None]
-    before_sync: Callable[[], None]  # called in the thread that syncs
-
-
 class AofWriter(AofBuffer):
     """Writes changes to the current increment, if there is one.
+
+    `offset` and `is_replica` ask replication for its offset and role.
 
     The `on_synced` callbacks run when more data has been synced, and when the AOF is switched off.
     """
@@ -79,14 +66,22 @@ class AofWriter(AofBuffer):
         clock: Clock,
         server_state: ServerState,
         forks: Forks,
-        deps: WriterDeps,
+        propagation: PropagationLog,
+        loop: EventLoop,
+        faults: Faults,
+        offset: Callable[[], int],
+        is_replica: Callable[[], bool],
     ) -> None:
-        super().__init__(clock, deps.offset)
+        super().__init__(clock, offset)
         self._config = config
         self._log = log
         self._server_state = server_state
         self._forks = forks
-        self._deps = deps
+        self._propagation = propagation
+        self._loop = loop
+        self._faults = faults
+        self._stream_offset = offset
+        self._is_replica = is_replica
         self.on_synced: list[Callable[[], None]] = []
         self._synced = Position(0, 0)
         self._retired: list[Appender] = []  # to be synced and closed
@@ -131,10 +126,10 @@ class AofWriter(AofBuffer):
 
     def cannot_persist(self) -> None:
         """A replica exits or warns: it can neither refuse its primary's writes nor persist them."""
-        if not self._deps.is_replica():
+        if not self._is_replica():
             return
         if not self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]:
-            self._deps.die(
+            self._log.die(
                 f"Replica was unable to write command to disk: {self.error}. Exiting, since "
                 "replica-ignore-disk-write-errors is no..."
             )
@@ -172,7 +167,7 @@ class AofWriter(AofBuffer):
                     f"Could not remove {failed.written} bytes written from the append-only file."
                 )
         if self._fsync == "always":
-            self._deps.die(
+            self._log.die(
                 "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting..."
             )
         self.size_bytes += failed.written
@@ -204,12 +199,12 @@ class AofWriter(AofBuffer):
 
     def _sync_now(self) -> None:
         assert self.appender is not None
-        self._deps.before_sync()
+        self._faults.before_sync()
         try:
             for appender in (*self._retired, self.appender):
                 appender.sync()
         except OSError as failed:
-            self._deps.die(
+            self._log.die(
                 "Can't persist AOF for fsync error when the AOF fsync policy is 'always': "
                 f"{failed.strerror}. Exiting..."
             )
@@ -232,7 +227,7 @@ class AofWriter(AofBuffer):
             retired, self._retired = self._retired, []
             written = self._written
             try:
-                await trio.to_thread.run_sync(_sync_all, self._deps.before_sync, self.appender, retired)
+                await trio.to_thread.run_sync(_sync_all, self._faults.before_sync, self.appender, retired)
                 self.sync_error = ""
                 self._synced_up_to(written)
             except OSError as failed:
@@ -244,7 +239,7 @@ class AofWriter(AofBuffer):
             self.flush()
             if self._synced.fed < self._wanted_fed and not self.error:
                 self._sync_soon()
-            self._deps.settle()
+            self._loop.settle()
 
     def _synced_up_to(self, position: Position) -> None:
         if position.fed >= self._synced.fed:
@@ -283,7 +278,7 @@ class AofWriter(AofBuffer):
     def synced(self) -> Position:
         """The position up to which all changes would survive a power failure."""
         if self._synced.fed == self.fed:
-            return Position(self.fed, self._deps.offset())  # the stream since then changed no data
+            return Position(self.fed, self._stream_offset())  # the stream since then changed no data
         return self._synced
 
     @property
@@ -294,7 +289,7 @@ class AofWriter(AofBuffer):
         """
         ignores_errors = self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS] and not self._is_durable
         if not self.has_unwritten or (self.write_error and ignores_errors):
-            return self._deps.offset()
+            return self._stream_offset()
         return self.written_offset
 
     @property
@@ -319,23 +314,21 @@ class AofWriter(AofBuffer):
 
     def attach(self, appender: Appender) -> None:
         """Starts writing changes to this file; all earlier changes are safe in other files."""
-        deps = self._deps
         self.appender = appender
         self.begin_file()
-        self._synced = Position(self.fed, deps.offset())
+        self._synced = Position(self.fed, self._stream_offset())
         self.written_fed, self.written_offset = self._synced
-        if self.feed not in deps.sinks:
-            deps.sinks.append(self.feed)
-            deps.files.append(self.feed)
-            deps.writers.append(self.flush)
+        if self.feed not in self._propagation.sinks:
+            self._propagation.sinks.append(self.feed)
+            self._propagation.files.append(self.feed)
+            self._loop.writers.append(self.flush)
 
     def detach(self) -> None:
         """Stops accepting changes and drops the pending ones."""
-        deps = self._deps
-        if self.feed in deps.sinks:
-            deps.sinks.remove(self.feed)
-            deps.files.remove(self.feed)
-            deps.writers.remove(self.flush)
+        if self.feed in self._propagation.sinks:
+            self._propagation.sinks.remove(self.feed)
+            self._propagation.files.remove(self.feed)
+            self._loop.writers.remove(self.flush)
         self.drop_pending()
         self._update_state()
         if self.appender is not None:
@@ -357,7 +350,7 @@ class AofWriter(AofBuffer):
             return
         self.write_out()
         try:
-            _sync_all(self._deps.before_sync, self.appender, self._retired)
+            _sync_all(self._faults.before_sync, self.appender, self._retired)
         except OSError as failed:
             self._log.warning(f"Fail to fsync the AOF file: {failed.strerror}")
         self.appender.close()

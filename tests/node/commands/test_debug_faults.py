@@ -59,4 +59,4 @@ async def test_no_connection_is_made_to_whom_is_cut_off(client, node):
     client.call("DEBUG", "FAULT", "CUT-OFF", 1000, "127.0.0.1:1")
     with pytest.raises(ConnectError, match="cut off by DEBUG FAULT"):
         await node.moving.targets.take(("127.0.0.1", 1), 1.0)
-    assert not node.replication.follower.deps.may_reach("127.0.0.1", 1)
+    assert not node.replication.follower._faults.may_reach("127.0.0.1", 1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -150,7 +151,7 @@ async def test_a_primary_that_counts_as_failed_hears_of_nothing(
     """Who is elected in its place may lack what we have: see gossip.completeness."""
     is_well = False
     applier = node.replication.follower.applier
-    applier._deps = applier._deps._replace(may_acknowledge=lambda: is_well)
+    applier._cluster = SimpleNamespace(may_confirm=lambda: is_well)
     start = trio.current_time()
     with trio.move_on_after(10) as patience:
         await linked.acknowledged()

@@ -217,7 +217,7 @@ async def test_flushing_first_drops_the_old_data_when_the_transfer_starts(
 async def test_libraries_of_the_primary_are_handed_on(node: Node, primary: Any) -> None:
     """Those who run functions get the sources, in the place of the old ones."""
     taken: list[list[bytes]] = []
-    node.replication.follower.deps.take_functions = taken.append
+    node.scripting.take = taken.append
     node.replication.follow("p", 1)
     snapshots = Snapshots(node.databases, Log(), Forks(Log()), list, lambda: None)
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]

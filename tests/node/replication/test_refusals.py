@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -152,7 +153,9 @@ async def test_who_lacks_writes_does_not_replace_a_primary_without_data(
 ) -> None:
     orders: list[str] = []
     client.call("CONFIG", "SET", "replica-refuse-empty-primary", "yes")
-    node.replication.follower.deps.replace_primary = lambda: orders.append("replace")
+    node.replication.follower.cluster = SimpleNamespace(
+        node_id=b"", may_confirm=lambda: True, replace_primary=lambda: orders.append("replace")
+    )
     await linked.say(wire(["NOSUCH"]))
     again = await primary.accept()
     await again.greet()

@@ -253,8 +253,7 @@ def deadly(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     def die(why: str) -> None:
         raise EndError(why)
 
-    writer = node.aof.writer
-    monkeypatch.setattr(writer, "_deps", writer._deps._replace(die=die))
+    monkeypatch.setattr(node.log, "die", die)
 
 
 @pytest.mark.usefixtures("deadly")
