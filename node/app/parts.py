@@ -9,15 +9,13 @@ from __future__ import annotations
 
 import random
 import secrets
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
 from node.app.command_table import command_table
-from node.app.wire_cluster import DataHost, cluster_deps, count_keys
 from node.app.wire_dispatch import make_dispatcher, make_io_threads
-from node.app.wire_eviction import make_eviction
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
@@ -25,6 +23,7 @@ from node.base.timers import Timers
 from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.client.registry import Clients
+from node.cluster.host import DataHost
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
@@ -45,6 +44,8 @@ from node.key_migration.targets import Targets
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.disposal import Disposal
+from node.memory.client_eviction import ClientEviction
+from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
 from node.net.accepting import Admission
@@ -80,7 +81,6 @@ from node.server.cron import Cron
 from node.server.importing import follow_import_mode
 from node.server.server import Server
 from node.server.shutdown import Lifecycle, ShutdownError
-from node.slot_migration.cleanup import SlotCleanup
 from node.tls.contexts import Tls
 
 if TYPE_CHECKING:
@@ -147,6 +147,9 @@ class Parts:
 
     def _snapshot_position(self) -> StreamPosition | None:
         return None if self.is_importing() else self.replication.position()
+
+    def _fail(self, why: str) -> None:
+        self.lifecycle.request_shutdown(why, exit_status=1)
 
     def _role_letter(self) -> str:
         if self.as_sentinel:
@@ -275,14 +278,9 @@ class Parts:
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
         host = DataHost(self.clock, self.databases, self.replication, self.aof)
-        self.on_routes_changed: list[Callable[[], None]] = []
-        self.slot_cleanup = SlotCleanup(self.databases, self.propagation.propagate)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         if self.cluster is not None:
-            # Imported here because a standalone node has no slots to move.
-            from node.app.wire_slot_migration import make_migrations
-
-            self.migrations = make_migrations(self, self.cluster)
+            self.migrations = self._make_migrations(self.cluster)
         self.searches = Searches(self.config, self.clients, self.loop.settle)
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
@@ -294,16 +292,32 @@ class Parts:
 
     def _make_cluster(self, host: DataHost) -> Cluster:
         rng = random.Random(secrets.randbits(64))
-        cluster = Cluster(self.config, self.log, host, cluster_deps(self), count_keys, rng, self.tls.for_bus)
-        self.loop.now_and_then.append(cluster.wake)
-        self.loop.before_sleep.append(cluster.end_of_turn)
-        self.pubsub.forward = cluster.publish
-        self.replication.follower.cluster = cluster
-        return cluster
+        return Cluster(
+            self.config, self.log, self.clock, self.databases, self.clients, self.watches, self.pubsub,
+            self.faults, self.tls, self.loop, self.scripting, self.replication, host, rng, self._fail,
+        )  # fmt: skip
 
-    def routes_changed(self) -> None:
-        for follow in self.on_routes_changed:
-            follow()
+    def _make_migrations(self, cluster: Cluster) -> Migrations:
+        from node.slot_migration.service import Migrations  # a standalone node has no slots to move
+
+        migrations = Migrations(
+            self.config, self.log, self.clock, self.stats, self.server_state, self.timers, self.databases,
+            self.changes, self.clients, self.propagation, self.watches, self.effects, self.faults, self.tls,
+            self.loop, self.acl, self.snapshots, self.scripting, self.replication, cluster, self.new_client,
+            lambda: self.table,
+        )  # fmt: skip
+        self.cron.every_second.append(migrations.every_second)
+        return migrations
+
+    def _make_eviction(self) -> None:
+        self.eviction = Eviction(
+            self.config, self.log, self.stats, self.server_state, self.databases, self.disposal, self.memory,
+            self.accesses, self.timers, self.propagation, self.aof.writer, self.replication, self.migrations,
+            self.apply_changes,
+        )  # fmt: skip
+        client_eviction = ClientEviction(self.config, self.log, self.stats, self.clients.__iter__)
+        self.cron.every_round += [self.eviction.relieve, client_eviction.tick]
+        self.clients.on_pause.append(self.eviction.start_afresh)
 
     def _make_moving(self) -> Moving:
         return Moving(
@@ -346,7 +360,7 @@ class Parts:
         if self.sentinels is not None:
             services.append(self.sentinels)
         self.table = command_table(services, lines, self.acl, self.modules, as_sentinel=self.as_sentinel)
-        self.eviction = make_eviction(self)
+        self._make_eviction()
         self.dispatcher = make_dispatcher(self)
         self.loop.connect_to(self.dispatcher, make_io_threads(self))
         self.containment = Containment(

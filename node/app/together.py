@@ -32,7 +32,7 @@ _ARG_START, _ARG_END = 45, 46  # field indexes in /proc/self/stat, counted from 
 def start_together(words: Sequence[str], start: Callable[[list[str]], int]) -> int:
     """Returns the result of `start` in each forked node; the forking process exits here."""
     load_all()
-    import_module("node.app.wire_slot_migration")  # otherwise each cluster node would import it itself
+    import_module("node.slot_migration.service")  # otherwise each cluster node would import it itself
     nodes = _by_node([word for word in words if word.strip()] or _words())
     if any("--sentinel" in arguments for arguments in nodes):
         load_for_sentinels()

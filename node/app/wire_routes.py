@@ -4,10 +4,16 @@ nodes.
 
 from __future__ import annotations
 
+from functools import partial
+
 from gossip.slots import SlotSet
 from node.app.parts import Parts
-from node.app.wire_cluster import end_lost_waits
+from node.client.client import Client
+from node.cluster.routing import Router
 from node.cluster.service import Cluster
+from node.dispatch.blocking import Blocking
+from node.engine.crc16 import key_slot
+from node.registry.spec import Flag
 
 
 def wire_routes(parts: Parts) -> None:
@@ -15,28 +21,33 @@ def wire_routes(parts: Parts) -> None:
     cluster = parts.cluster
     if cluster is None:
         return
-    parts.on_routes_changed.append(lambda: _follow_routes(parts, cluster))
+    cluster.on_routes_changed.append(partial(_follow_routes, parts, cluster))
 
 
 def _follow_routes(parts: Parts, cluster: Cluster) -> None:
     """Handles a change of routes. Clients are updated later, by timers, because a command may be running."""
-    parts.replication.primary.confirmation.lead(cluster.core.ok)
-    parts.replication.follower.hold(held=not cluster.core.copies.may_follow)
-    parts.replication.withhold(withheld=not cluster.core.copies.may_feed)
-    parts.replication.primary.send_now()  # slot commands must reach replicas now, as peers learn of them
-    if parts.migrations is not None:
-        parts.migrations.routes_changed()
     if parts.slot_counters.totals is not None:
         primary = cluster.core.state.my_primary
         slots = SlotSet() if primary is None else primary.slots
         parts.slot_counters.forget(slots.__contains__)
     router = cluster.router
     if parts.blocking.waited:
-        parts.timers.at(parts.clock.steady_ms, lambda: end_lost_waits(parts.blocking, router))
+        parts.timers.at(parts.clock.steady_ms, lambda: _end_lost_waits(parts.blocking, router))
     if parts.pubsub.has_shard_channels:
         parts.timers.at(parts.clock.steady_ms, lambda: parts.pubsub.leave_slots(router.keeps_channels))
     if parts.tracking.has_keys:
         parts.timers.at(parts.clock.steady_ms, lambda: parts.tracking.leave_slots(router.keeps_channels))
+
+
+def _end_lost_waits(blocking: Blocking, router: Router) -> None:
+    """Redirects clients that are blocked on keys whose slots have moved away."""
+
+    def verdict(client: Client, keys: list[bytes]) -> bytes | None:
+        command = client.last_command
+        reads = command is not None and bool(command.flags & Flag.READONLY)
+        return router.route_waiting(client, key_slot(keys[0]), reads)
+
+    blocking.recheck(verdict)
 
 
 def _let_faults_reach(parts: Parts) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterator
 from random import Random
-from typing import NamedTuple, TypeGuard, TypeVar
+from typing import TypeGuard, TypeVar
 
 import trio
 
@@ -43,15 +43,25 @@ from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.base.faults import Faults
 from node.client.client import Client
-from node.cluster.bus import Bus, Secure
+from node.client.registry import Clients
+from node.cluster.bus import Bus
 from node.cluster.endpoints import audience
+from node.cluster.host import count_keys
 from node.cluster.nodes_file import NodesFile, NodesFileError
-from node.cluster.routing import CountKeys, Router
+from node.cluster.routing import Router
 from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
 from node.config.config import Config
+from node.dispatch.pubsub import PubSub
+from node.dispatch.watches import Watches
+from node.keyspace.database import Database
+from node.net.loop import EventLoop
 from node.observe.log import Log as NodeLog
+from node.replication.service import Replication
+from node.scripting.service import Scripting
+from node.tls.contexts import Tls
 
 T = TypeVar("T")
 
@@ -59,40 +69,45 @@ SYNC_AFTER_S = 0.2
 """How long a nodes.conf written without fsync may stay unsynced; one sync covers all changes in that time."""
 
 
-class ClusterDeps(NamedTuple):
-    """What the core's local effects do to the rest of the node; `node.app.wire_cluster` fills it in."""
-
-    follow: Callable[[str, int, int | None], None]  # host, port, the age of our data in milliseconds
-    promote: Callable[[], None]
-    drop_slots: Callable[[SlotSet], None]
-    compare_old_keys: Callable[[SlotSet], None]
-    pause_writes: Callable[[int], None]  # takes the duration in milliseconds
-    resume_writes: Callable[[], None]
-    flush_all: Callable[[], None]
-    fatal: Callable[[str], None]
-    role_changed: Callable[[], None]
-    in_script: Callable[[], bool]  # whether a script is running; `hear` may be called during one
-    before_sync: Callable[[], None]  # called before nodes.conf is synced
-    deliver: Callable[[bytes, bytes, bool], object]  # channel, message, whether it is a shard channel
-
-
 class Cluster:
-    """One per node in cluster mode. Raises NodesFileError at construction when nodes.conf cannot be used."""
+    """One per node in cluster mode. Raises NodesFileError at construction when nodes.conf cannot be used.
+
+    `fatal` shuts the node down with a reason. The services above register callbacks in `on_routes_changed`,
+    `on_slots_lost` and `on_old_keys`.
+    """
 
     def __init__(
         self,
         config: Config,
         log: NodeLog,
+        clock: Clock,
+        databases: list[Database],
+        clients: Clients,
+        watches: Watches,
+        pubsub: PubSub,
+        faults: Faults,
+        tls: Tls,
+        loop: EventLoop,
+        scripting: Scripting,
+        replication: Replication,
         host: Host,
-        deps: ClusterDeps,
-        count_keys: CountKeys,
         rng: Random,
-        secure: Secure,
+        fatal: Callable[[str], None],
     ) -> None:
         self._config = config
         self._log = log
         self._clock = Clock()
-        self._deps = deps
+        self._node_clock = clock
+        self._databases = databases
+        self._clients = clients
+        self._watches = watches
+        self._pubsub = pubsub
+        self._runs = scripting.runs
+        self._replication = replication
+        self._fatal = fatal
+        self.on_routes_changed: list[Callable[[], None]] = []
+        self.on_slots_lost: list[Callable[[SlotSet], None]] = []
+        self.on_old_keys: list[Callable[[SlotSet], None]] = []
         self._sleep: trio.CancelScope | None = None
         self._due_ms = 0  # until when the timekeeper sleeps
         self._busy = False
@@ -101,7 +116,7 @@ class Cluster:
         self._turn_is_open = False  # whether `order_slot` was called in this turn
         self._published: list[tuple[bytes, bytes, bool]] = []  # this turn's messages for other nodes
         self._written = trio.Event()  # set when nodes.conf has changed
-        self._file = NodesFile(config.resolve(config[directives.CLUSTER_CONFIG_FILE]), deps.before_sync)
+        self._file = NodesFile(config.resolve(config[directives.CLUSTER_CONFIG_FILE]), faults.before_sync)
         now_ms = self._clock.update_steady()
         state = self._file.load(now_ms, rng)
         if state is None:
@@ -118,7 +133,7 @@ class Cluster:
             timeout_s=lambda: self.core.settings.node_timeout_ms / 1000,
             send_limit_bytes=lambda: config[directives.CLUSTER_LINK_SENDBUF_LIMIT],
             source_address=lambda: config[directives.BIND_SOURCE_ADDR],
-            secure=secure,
+            secure=tls.for_bus,
             warn=log.warning,
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
@@ -134,6 +149,10 @@ class Cluster:
         config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         config.on_change(directives.CLUSTER_LAST_BACKUP, self._note_backup)
         self._state = state
+        loop.now_and_then.append(self.wake)
+        loop.before_sleep.append(self.end_of_turn)
+        pubsub.forward = self.publish
+        replication.follower.cluster = self
 
     async def run(self, listeners: list[socket.socket]) -> None:
         """The task; runs until cancelled."""
@@ -276,7 +295,7 @@ class Cluster:
                 self._cannot_keep(failed)
 
     def _cannot_keep(self, failed: NodesFileError) -> None:
-        self._deps.fatal(f"{failed}; exiting, because this node cannot persist its cluster state")
+        self._fatal(f"{failed}; exiting, because this node cannot persist its cluster state")
 
     def _settings_changed(self) -> None:
         self.core.settings = core_settings(self._config, self._bus_port)
@@ -309,14 +328,13 @@ class Cluster:
         self._arm()
 
     def _do_put_off(self) -> None:
-        if not self._deps.in_script():
+        if self._runs.current is None:
             effects, self._put_off = self._put_off, []
             for effect in effects:
                 self._do(effect)
 
     def _do(self, effect: Effect) -> None:
-        deps = self._deps
-        if isinstance(effect, _UNSETTLING) and self._deps.in_script():
+        if isinstance(effect, _UNSETTLING) and self._runs.current is not None:
             self._put_off.append(effect)
             return
         match effect:
@@ -330,8 +348,7 @@ class Cluster:
                 self._file.add(self._state, slots)
                 self._written.set()
             case RoutesChanged():
-                self.router.rebuild()
-                deps.role_changed()
+                self._routes_changed()
             case Log(level=level, text=text):
                 getattr(self._log, level.value)(text)
             case OpenLink(link=link, ip=ip, bus_port=port):
@@ -339,21 +356,41 @@ class Cluster:
             case CloseLink(link=link):
                 self.bus.close(link)
             case FollowPrimary(host=host, port=port, data_age_ms=data_age_ms):
-                deps.follow(host, port, data_age_ms)
+                self._replication.follow(host, port, data_age_ms)
             case BecomePrimary():
-                deps.promote()
+                self._replication.promote()
             case SlotsLost(slots=slots):
-                deps.drop_slots(slots)
+                for callback in self.on_slots_lost:
+                    callback(slots)
             case OldKeysFound(slots=slots):
-                deps.compare_old_keys(slots)
+                for callback in self.on_old_keys:
+                    callback(slots)
             case PauseWrites(until_ms=until_ms):
-                deps.pause_writes(until_ms - self._clock.update_steady())
+                self._pause_writes(until_ms - self._clock.update_steady())
             case ResumeWrites():
-                deps.resume_writes()
+                self._clients.unpause("failover")
+                self._replication.hold_offset(0)
             case FlushAll():
-                deps.flush_all()
+                for database in self._databases:
+                    database.clear()
+                self._watches.recheck()
             case Deliver(channel=channel, payload=payload, sharded=sharded):
-                deps.deliver(channel, payload, sharded)
+                self._pubsub.receive(channel, payload, sharded)
+
+    def _routes_changed(self) -> None:
+        self.router.rebuild()
+        core, replication = self.core, self._replication
+        replication.primary.confirmation.lead(core.ok)
+        replication.follower.hold(held=not core.copies.may_follow)
+        replication.withhold(withheld=not core.copies.may_feed)
+        replication.primary.send_now()  # slot commands must reach replicas now, as peers learn of them
+        for callback in self.on_routes_changed:
+            callback()
+
+    def _pause_writes(self, duration_ms: int) -> None:
+        until_ms = self._node_clock.update_steady() + duration_ms
+        self._clients.pause("failover", until_ms, all_commands=False)
+        self._replication.hold_offset(until_ms)
 
     # What replication asks (node.replication.apply.Membership)
 

@@ -29,10 +29,13 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from node.base.state import ServerState, StateFlag
+from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
+from node.dispatch.propagation import PropagationLog
 from node.engine.keyspace.victims import Victims
 from node.engine.memory import counted_bytes
 from node.keyspace.database import Database
@@ -42,6 +45,11 @@ from node.observe.info import Sources
 from node.observe.log import Log
 from node.observe.memory import MemoryWatch
 from node.observe.stats import Stats
+from node.persistence.aof.writer import AofWriter
+from node.replication.service import Replication
+
+if TYPE_CHECKING:  # a standalone node does not load it
+    from node.slot_migration.service import Migrations
 
 SHARE = 0.005
 DISPOSAL_S = 0.002
@@ -55,11 +63,7 @@ _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
 class Eviction:
-    """One per node. `apply_removed` applies removals, as after expiry. `later` calls back after some
-    milliseconds. `is_allowed` says whether keys may be evicted now, and `not_counted_bytes` how much memory
-    to disregard. `has_imported_keys` says whether slot imports use memory, and `fail_imports` makes them
-    release it.
-    """
+    """One per node. `apply_removed` applies removals, as after expiry."""
 
     def __init__(
         self,
@@ -71,12 +75,12 @@ class Eviction:
         disposal: Disposal,
         watch: MemoryWatch,
         accesses: Accesses,
+        timers: Timers,
+        propagation: PropagationLog,
+        aof_writer: AofWriter,
+        replication: Replication,
+        migrations: Migrations | None,
         apply_removed: Callable[[], None],
-        later: Callable[[int, Callable[[], None]], object],
-        is_allowed: Callable[[], bool],
-        not_counted_bytes: Callable[[], int],
-        has_imported_keys: Callable[[], bool],
-        fail_imports: Callable[[], None],
     ) -> None:
         self._config = config
         self._log = log
@@ -86,12 +90,12 @@ class Eviction:
         self._watch = watch
         self._accesses = accesses
         self._apply_removed = apply_removed
-        self._later = later
+        self._timers = timers
+        self._propagation = propagation
+        self._aof_writer = aof_writer
+        self._replication = replication
+        self._migrations = migrations
         self._victims = Victims(databases, random.getrandbits(64))
-        self.is_allowed = is_allowed
-        self.not_counted_bytes = not_counted_bytes
-        self._has_imported_keys = has_imported_keys
-        self._fail_imports = fail_imports
         self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = self._margin_bytes = 0
@@ -103,6 +107,9 @@ class Eviction:
         config.on_change(directives.MAXMEMORY, self._follow_limit)
         config.on_change_of((directives.MAXMEMORY_POLICY, directives.IMPORT_MODE), self._follow_policy)
         config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
+        replication.on_role_change.append(self.start_afresh)
+        if migrations is not None:
+            migrations.target.is_over_limit = self.is_over_limit
         self._follow_policy()
         self._set_limit(config[directives.MAXMEMORY])
         self._follow_tenacity(config[directives.MAXMEMORY_EVICTION_TENACITY])
@@ -149,6 +156,11 @@ class Eviction:
 
     # Measuring
 
+    def not_counted_bytes(self) -> int:
+        """The size of the replica and AOF buffers, which evicting more keys would only grow."""
+        replicas = sum([each.client.output_bytes() for each in self._replication.replicas])
+        return replicas + self._aof_writer.buffer_bytes
+
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
 
@@ -170,6 +182,15 @@ class Eviction:
         return is_over
 
     # Evicting
+
+    def is_allowed(self) -> bool:
+        """False while the data must not change, and on a replica with replica-ignore-maxmemory."""
+        if not self._replication.is_primary and self._config[directives.REPLICA_IGNORE_MAXMEMORY]:
+            return False
+        state = self._server_state
+        if StateFlag.LOADING in state or StateFlag.PAUSED in state or self._propagation.depth > 0:
+            return False
+        return self._migrations is None or not self._migrations.is_holding
 
     def relieve(self) -> None:
         """Frees memory if it is above the limit, decides whether writes are refused, and sets the alarm.
@@ -203,9 +224,12 @@ class Eviction:
         over_bytes = self._over_bytes(not_counted_bytes)
         if over_bytes <= 0:
             return True
-        if self._has_imported_keys():
+        migrations = self._migrations
+        if migrations is not None and (
+            migrations.target.holds_keys if self._replication.is_primary else migrations.tracking.is_staging
+        ):  # a replica cannot fail its primary's imports, and waits for their end
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
-            self._fail_imports()
+            migrations.target.release_memory()
         if time.monotonic() < self._spared_until_s or (self._evicts and self._evict(over_bytes)):
             return True
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
@@ -235,7 +259,7 @@ class Eviction:
     def _go_on_soon(self) -> None:
         if not self._goes_on:
             self._goes_on = True
-            self._later(GO_ON_MS, self._go_on)
+            self._timers.after(GO_ON_MS, self._go_on)
 
     def _go_on(self) -> None:
         self._goes_on = False

@@ -21,12 +21,12 @@ import trio
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.plurals import plural
+from node.cluster.service import Cluster
 from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
 from node.resp.client import Client, ReplyError
 from node.resp.stream import LinkError
 from node.slot_migration.cleanup import SlotCleanup
-from node.slot_migration.ownership import Cluster
 from node.slot_migration.peers import Peers
 from node.slot_migration.staging import Propagate
 

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.cluster.service import Cluster
 from node.slot_migration.importing import OUT_OF_MEMORY
 from node.slot_migration.job import Job, State, new_name
 from node.slot_migration.jobs import Jobs
-from node.slot_migration.ownership import Cluster
 from node.slot_migration.target import Target
 
 

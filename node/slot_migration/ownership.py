@@ -2,22 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Protocol, TypeVar
-
-from gossip.core import Core
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
-
-T = TypeVar("T")
-
-
-class Cluster(Protocol):
-    """What migrations need of the cluster service."""
-
-    core: Core
-
-    def order(self, what: Callable[[Core, int], T], /) -> T: ...
+from node.cluster.service import Cluster
 
 
 def owned(slots: SlotSet, owner: SlotSet) -> bool:

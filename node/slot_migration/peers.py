@@ -3,37 +3,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.acl.service import INTERNAL_USER
+from node.base.faults import Faults
+from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
 from node.key_migration.targets import field_expiry_of
 from node.rdb.primitives import FieldExpiry
 from node.resp.client import Client, Reply, ReplyError
 from node.resp.stream import LinkError, TlsClient
-from node.slot_migration.ownership import Cluster
+from node.tls.contexts import Tls
 
 TIMEOUT_S = 1.0
 _SKIPPED = re.compile(rb"unexpected_error_replies:(\d+)")
 
 
 class Peers:
-    """`tls` returns the TLS settings for connections, `cut` the node ids that an injected fault blocks."""
-
-    def __init__(
-        self,
-        config: Config,
-        cluster: Cluster,
-        tls: Callable[[], TlsClient | None],
-        cut: Callable[[], frozenset[str]],
-    ) -> None:
+    def __init__(self, config: Config, cluster: Cluster, tls: Tls, faults: Faults) -> None:
         self._config = config
         self._cluster = cluster
         self._tls = tls
-        self._cut = cut
+        self._faults = faults
 
     def member(self, node_id: str) -> Member | None:
         return self._cluster.core.state.members.get(node_id)
@@ -59,12 +52,12 @@ class Peers:
         return self._config[directives.BIND_SOURCE_ADDR] or None
 
     def may_reach(self, member: Member) -> bool:
-        return member.node_id not in self._cut()
+        return member.node_id not in self._faults.cut
 
     def way_to(self, member: Member) -> tuple[int, TlsClient | None]:
         """The port to connect to, and the TLS settings."""
         settings = self._cluster.core.settings
-        return member.port_of(second=settings.replicates_by_second_port), self._tls()
+        return member.port_of(second=settings.replicates_by_second_port), self._tls.to_primary()
 
     async def connect(self, member: Member, timeout_s: float = TIMEOUT_S) -> Client:
         """Raises LinkError, or ReplyError when the password is refused."""

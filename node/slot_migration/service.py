@@ -17,67 +17,127 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from gossip.slots import SlotSet
+from node.acl.service import Acl
+from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.base.faults import Faults
+from node.base.state import ServerState
+from node.base.timers import Timers
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.registry import Clients
+from node.cluster.service import Cluster
+from node.config.config import Config
+from node.dispatch.effects import Effects
+from node.dispatch.propagation import PropagationLog
+from node.dispatch.watches import Watches
+from node.keyspace.changes import Changes
+from node.keyspace.database import Database
+from node.net.loop import EventLoop
 from node.observe.info import Sources
+from node.observe.log import Log
+from node.observe.stats import Stats
+from node.persistence.snapshot import Snapshots
 from node.registry.command import Command
+from node.registry.registry import Table
+from node.replication.service import Replication
+from node.scripting.service import Scripting
 from node.slot_migration.cleanup import SlotCleanup
+from node.slot_migration.feed import Feed
+from node.slot_migration.flushes import Flushes
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.old_keys import OldKeys
 from node.slot_migration.orders import Orders
-from node.slot_migration.ownership import Cluster
+from node.slot_migration.peers import Peers
 from node.slot_migration.slot_gate import SlotGate
+from node.slot_migration.snapshotter import Snapshotter
 from node.slot_migration.source import Source
 from node.slot_migration.target import Target
 from node.slot_migration.tracking import Tracking
+from node.tls.contexts import Tls
 
 SLICE_S = 0.002
 
 
 class Migrations:
-    """One per node in cluster mode."""
+    """One per node in cluster mode. `table` returns the command table, which is created later."""
 
     def __init__(
         self,
+        config: Config,
+        log: Log,
+        clock: Clock,
+        stats: Stats,
+        server_state: ServerState,
+        timers: Timers,
+        databases: list[Database],
+        changes: Changes,
+        clients: Clients,
+        propagation: PropagationLog,
+        watches: Watches,
+        effects: Effects,
+        faults: Faults,
+        tls: Tls,
+        loop: EventLoop,
+        acl: Acl,
+        snapshots: Snapshots,
+        scripting: Scripting,
+        replication: Replication,
         cluster: Cluster,
-        jobs: Jobs,
-        source: Source,
-        target: Target,
-        tracking: Tracking,
-        slot_gate: SlotGate,
-        slot_cleanup: SlotCleanup,
-        old_keys: OldKeys,
-        orders: Orders,
-        is_primary: Callable[[], bool],
-        settle: Callable[[], None],
+        new_client: Callable[[int], Client],
+        table: Callable[[], Table],
     ) -> None:
+        self._log = log
+        self._watches = watches
+        self._loop = loop
+        self._replication = replication
         self._cluster = cluster
-        self._slot_gate = slot_gate
-        self._slot_cleanup = slot_cleanup
-        self._is_primary = is_primary
-        self._settle = settle
         self._nursery: trio.Nursery | None = None
-        self.jobs = jobs
-        self.source = source
-        self.target = target
-        self.tracking = tracking
-        self.old_keys = old_keys
-        self.orders = orders
+        propagate = propagation.propagate
+        gate = self._slot_gate = SlotGate(server_state, clients.end_block)
+        cleanup = self._slot_cleanup = SlotCleanup(databases, propagate)
+        jobs = self.jobs = Jobs(config, log, clock.update)
+        feed = Feed(propagation.sinks, table)
+        flushes = Flushes(effects.slot_watchers)
+        peers = Peers(config, cluster, tls, faults)
+        self.source = Source(
+            config, log, cluster, peers, jobs, gate, feed,
+            Snapshotter(log, databases, feed, peers, snapshots),
+            flushes.watchers, stats, timers, loop, scripting, self.start,
+        )  # fmt: skip
+        self.target = Target(
+            config, log, databases, changes, cluster, jobs, gate, cleanup, peers, self.source,
+            flushes.watchers, stats, timers, propagate, loop, scripting, replication,
+            self.start, table, new_client,
+        )  # fmt: skip
+        self.orders = Orders(cluster, jobs, self.target)
+        self.tracking = Tracking(cluster, jobs, self.target, propagate, timers)
+        self.old_keys = OldKeys(log, cluster, peers, databases, cleanup, propagate, loop.settle)
+        changes.on_flush.append(flushes.expect)
+        clients.on_removed.extend([self.source.client_closed, self.target.client_closed])
+        faults.on_cut.append(self.cut_off)
+        acl.node_secrets = peers.secrets
+        replication.on_role_change.append(self.role_changed)
+        replication.on_data_replaced.append(self.data_replaced)
+        replication.on_link_client.append(self.tracking.follow)
+        cluster.on_routes_changed.append(self.routes_changed)
+        cluster.on_slots_lost.append(self.slots_lost)
+        cluster.on_old_keys.append(self.old_keys.found)
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
         async with trio.open_nursery() as self._nursery:
-            if self._is_primary():
+            if self._replication.is_primary:
                 self.tracking.restarted()
             self._nursery.start_soon(self.old_keys.run)
             while True:
                 await self._slot_cleanup.wanted.wait()
                 self._slot_cleanup.wanted = trio.Event()
                 while self._slot_cleanup.work(SLICE_S):
-                    self._settle()
+                    self._loop.settle()
                     await trio.sleep(0)
-                self._settle()
+                self._loop.settle()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
         """Starts a task for one migration in this service's nursery."""
@@ -137,9 +197,14 @@ class Migrations:
         if self._slot_cleanup.count:
             self._slot_cleanup.finish(self._cluster.core.state.me.slots)
 
+    def slots_lost(self, slots: SlotSet) -> None:
+        if dropped := self._slot_cleanup.take(slots):
+            self._watches.recheck()
+            self._log.notice(f"Deleting {dropped} keys of slots that other nodes own now ({slots})")
+
     def role_changed(self) -> None:
         """This node has become a replica or a primary."""
-        if self._is_primary():
+        if self._replication.is_primary:
             self.tracking.promoted()
             return
         self.routes_changed()  # giving away its last slots is what makes a source a replica

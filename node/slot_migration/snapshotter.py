@@ -14,7 +14,7 @@ from gossip.slots import SlotSet
 from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
 from node.persistence.child import unshared_bytes
-from node.persistence.snapshot import SnapshotChild, SnapshotError
+from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots
 from node.rdb.primitives import FieldExpiry
 from node.slot_migration.export import Export, Failed
 from node.slot_migration.feed import Feed, Known
@@ -77,7 +77,7 @@ class Pieces:
 
 
 class Snapshotter:
-    """One snapshot is made at a time. `may_fork` returns whether no other child is running."""
+    """One snapshot is made at a time."""
 
     def __init__(
         self,
@@ -85,15 +85,13 @@ class Snapshotter:
         databases: list[Database],
         feed: Feed,
         peers: Peers,
-        may_fork: Callable[[], bool],
-        fork: Fork,
+        snapshots: Snapshots,
     ) -> None:
         self._log = log
         self._databases = databases
         self._feed = feed
         self._peers = peers
-        self._may_fork = may_fork
-        self._fork = fork
+        self._snapshots = snapshots
         self._one = trio.Lock()
         self.has_child = False
 
@@ -108,7 +106,7 @@ class Snapshotter:
             if count_in_slots(self._databases, slots) <= INLINE_KEYS_MAX:
                 whole = self._in_line(slots, reader)
             if whole is None:
-                while not self._may_fork():
+                while not self._snapshots.may_fork:
                     await trio.sleep(FORK_WAIT_S)
                 forked = self._in_child(export, reader)
             self._feed.begin(slots, export.feed, reader, Known(names, export.lacks) if names else None)
@@ -134,7 +132,9 @@ class Snapshotter:
 
     def _in_child(self, export: Export, reader: FieldExpiry) -> ForkedSnapshot:
         try:
-            forked = ForkedSnapshot(self._fork, snapshot(self._databases, export.job.slots, reader))
+            forked = ForkedSnapshot(
+                self._snapshots.fork_writer, snapshot(self._databases, export.job.slots, reader)
+            )
         except OSError as failed:
             raise Failed(f"Failed to start snapshot: {failed.strerror}") from None
         self._log.notice(f"Started child process {forked.child.pid} for slot migration {export.job.label}")

@@ -6,27 +6,30 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import NamedTuple
 
 import trio
 
 from gossip.core import Core
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.base.timers import Timers
 from node.client.client import Client
+from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
 from node.config.special import BufferLimit
+from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.encode import command
+from node.scripting.service import Scripting
 from node.slot_migration.channel import Channel
 from node.slot_migration.export import Export
 from node.slot_migration.feed import Feed
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.job import State, new_name
 from node.slot_migration.jobs import Jobs
-from node.slot_migration.ownership import Cluster, owned
+from node.slot_migration.ownership import owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.protocol import NAME_BYTES
 from node.slot_migration.pulled import PulledExport
@@ -34,23 +37,12 @@ from node.slot_migration.slot_gate import SlotGate
 from node.slot_migration.snapshotter import Pieces, Snapshotter
 
 
-class SourceDeps(NamedTuple):
-    """What exports do to the rest of the node: see node.app.wire_slot_migration."""
-
-    stats: Stats
-    watchers: list[Watcher]
-    settle: Callable[[], None]
-    after: Callable[[int, Callable[[], None]], None]  # calls back after N milliseconds, outside any command
-    start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    functions: Callable[[], bytes]  # FUNCTION DUMP
-
-
 def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
     core.slots_begin_to_leave(slots, target, now_ms)
 
 
 class Source:
-    """One per node in cluster mode."""
+    """One per node in cluster mode. `start` starts a task."""
 
     def __init__(
         self,
@@ -62,7 +54,12 @@ class Source:
         gate: SlotGate,
         feed: Feed,
         snapshotter: Snapshotter,
-        deps: SourceDeps,
+        watchers: list[Watcher],
+        stats: Stats,
+        timers: Timers,
+        loop: EventLoop,
+        scripting: Scripting,
+        start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
         self._config = config
         self._log = log
@@ -70,13 +67,16 @@ class Source:
         self._jobs = jobs
         self._gate = gate
         self._feed = feed
-        self._deps = deps
+        self._timers = timers
+        self._loop = loop
+        self._scripting = scripting
+        self._start_task = start
         self._exports: dict[bytes, Export] = {}
         self._introduced: dict[int, str] = {}  # client id → id of the node on that connection
-        self._flushes = FlushWatch(deps.watchers, lambda: self._end_all("Data was flushed"))
+        self._flushes = FlushWatch(watchers, lambda: self._end_all("Data was flushed"))
         self.peers = peers
         self.snapshotter = snapshotter
-        self.stats = deps.stats
+        self.stats = stats
         self.prevent_pause = False  # DEBUG: exports wait before they hold writers back
 
     @property
@@ -121,8 +121,8 @@ class Source:
         if before is not None:
             job.follow(before)
             self._jobs.remove(before)
-        functions = command([b"FUNCTION", b"RESTORE", self._deps.functions(), b"REPLACE"])
-        export = PulledExport(job, self, Channel(client, self._deps.settle), functions)
+        functions = command([b"FUNCTION", b"RESTORE", self._scripting.dump(), b"REPLACE"])
+        export = PulledExport(job, self, Channel(client, self._loop.settle), functions)
         self._start(export)
 
     def unsent_bytes(self) -> int:
@@ -134,7 +134,7 @@ class Source:
         export = self._exports.get(name)
         if not isinstance(export, PulledExport) or not export.waits_for_second:
             raise CommandError(b"ERR No slot migration task in progress")
-        export.add_second(Channel(client, self._deps.settle))
+        export.add_second(Channel(client, self._loop.settle))
 
     def client_closed(self, client: Client) -> None:
         """A client is gone."""
@@ -153,7 +153,7 @@ class Source:
         self._cluster.order(partial(_begin, job.slots, job.target))
         self._flushes.begin()
         self._log.notice(f"Slot migration initiated: {job.label}")
-        self._deps.start(export.run)
+        self._start_task(export.run)
 
     def cancel_one(self, name: bytes | None, why: str) -> int:
         """Cancels one export, or all, except those that have been granted; returns how many."""
@@ -248,7 +248,7 @@ class Source:
         self.grants_changed()
         self._gate.open(export.job.slots)
         self._gate.unthrottle(export.job.slots)
-        self._deps.after(0, self._rest)  # the timer also resumes the waiting clients
+        self._timers.after(0, self._rest)  # the timer also resumes the waiting clients
 
     def _rest(self) -> None:
         self._feed.rest()
@@ -260,14 +260,14 @@ class Source:
 
     def release(self, slots: SlotSet) -> None:
         self._gate.open(slots)
-        self._deps.settle()
+        self._loop.settle()
 
     def throttle(self, slots: SlotSet) -> None:
         self._gate.throttle(slots)
 
     def unthrottle(self, slots: SlotSet) -> None:
         self._gate.unthrottle(slots)
-        self._deps.settle()
+        self._loop.settle()
 
     # Grants
 

@@ -5,57 +5,50 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple
+from functools import partial
 
 import trio
 
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.base.timers import Timers
 from node.client.client import Client
+from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, count_in_slots
+from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.registry.registry import Table
+from node.replication.service import Replication
+from node.scripting.service import Scripting
 from node.slot_migration import protocol
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.importing import OUT_OF_MEMORY, Import, deletions
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
-from node.slot_migration.ownership import Cluster, check_can_start, owned
+from node.slot_migration.ownership import check_can_start, owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.pulling import Pull
 from node.slot_migration.slot_gate import SlotGate
+from node.slot_migration.source import Source
 from node.slot_migration.staging import Propagate, Staging
 
 FINISH_AT_ONCE_KEYS = 20_000
 
 
-class TargetDeps(NamedTuple):
-    """What imports do to the rest of the node, and ask of it: see node.app.wire_slot_migration."""
-
-    stats: Stats
-    propagate: Propagate
-    watchers: list[Watcher]
-    settle: Callable[[], None]
-    after: Callable[[int, Callable[[], None]], None]  # calls back after N milliseconds, outside any command
-    start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    replicated: Callable[[Callable[[], None]], None]  # calls back when all replicas have caught up
-    confirms: Callable[[], bool]  # whether replicas must have a write before it is answered
-    is_primary: Callable[[], bool]
-    has_granted: Callable[[], bool]  # whether we have granted slots and do not know the outcome yet
-    is_over_limit: Callable[[], bool]  # measures whether memory use is above maxmemory
-    table: Callable[[], Table]  # the command table
-    new_client: Callable[[], Client]  # without a connection
-    restore_functions: Callable[[bytes], None]  # takes a source's FUNCTION DUMP; raises CommandError
-
-
 class Target:
-    """One per node in cluster mode. It also publishes and deletes what a replica has staged."""
+    """One per node in cluster mode. It also publishes and deletes what a replica has staged.
+
+    `start` starts a task, `table` returns the command table, and `new_client` makes a client without a
+    connection.
+    """
+
+    is_over_limit: Callable[[], bool]  # measures whether memory use is above maxmemory; set by eviction
 
     def __init__(
         self,
@@ -68,7 +61,17 @@ class Target:
         gate: SlotGate,
         slot_cleanup: SlotCleanup,
         peers: Peers,
-        deps: TargetDeps,
+        source: Source,
+        watchers: list[Watcher],
+        stats: Stats,
+        timers: Timers,
+        propagate: Propagate,
+        loop: EventLoop,
+        scripting: Scripting,
+        replication: Replication,
+        start: Callable[[Callable[[], Awaitable[None]]], None],
+        table: Callable[[], Table],
+        new_client: Callable[[int], Client],
     ) -> None:
         self._config = config
         self._log = log
@@ -78,13 +81,21 @@ class Target:
         self._jobs = jobs
         self._gate = gate
         self._slot_cleanup = slot_cleanup
-        self._deps = deps
+        self._source = source
+        self._timers = timers
+        self._propagate = propagate
+        self._loop = loop
+        self._scripting = scripting
+        self._replication = replication
+        self._start_task = start
+        self._table = table
+        self._new_client = new_client
         self._imports: dict[bytes, Import] = {}  # by name, until clients are served
         self.longest_changes_bytes = 0  # peak size of the changes buffered during a snapshot
         self._deleting = 0  # imports that failed and whose keys are still being deleted
-        self._flushes = FlushWatch(deps.watchers, self._flushed)
+        self._flushes = FlushWatch(watchers, self._flushed)
         self.peers = peers
-        self.stats = deps.stats
+        self.stats = stats
         self.prevent_failover = False  # DEBUG: imports do nothing with a grant
 
     @property
@@ -135,15 +146,15 @@ class Target:
         self._make_room(order.slots)
         job = self._add(order.name, order.slots, State.WAIT_ACK, source)
         self._imports[job.name] = Import(job, self.new_staging(order.slots), client, self)
-        self._deps.propagate(0, words)
+        self._propagate(0, words)
 
     def pull(self, name: bytes, slots: SlotSet, source: Member) -> Job:
         """IMPORT: starts fetching the slots from `source`. Raises CommandError."""
         self._make_room(slots)
         job = self._add(name, slots, State.CONNECTING, source)
-        incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._deps.new_client(), self)
-        self._deps.propagate(0, protocol.establish_words(job))
-        self._deps.start(incoming.run)
+        incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._new_client(0), self)
+        self._propagate(0, protocol.establish_words(job))
+        self._start_task(incoming.run)
         return job
 
     def cancel(self, job: Job, why: str) -> int:
@@ -192,7 +203,7 @@ class Target:
     # What is staged
 
     def new_staging(self, slots: SlotSet) -> Staging:
-        return Staging(self._databases, self._changes, self._deps.table(), self._deps.propagate, slots)
+        return Staging(self._databases, self._changes, self._table(), self._propagate, slots)
 
     def publish(self, staging: Staging) -> int:
         """Makes the staged keys visible; returns their number."""
@@ -203,22 +214,22 @@ class Target:
     def delete(self, job: Job, staging: Staging) -> None:
         """Starts deleting the staged keys, on our replicas too; afterwards the job is marked as failed."""
         self._deleting += 1
-        self._deps.start(lambda: self._delete(job, staging))
+        self._start_task(lambda: self._delete(job, staging))
 
     async def _delete(self, job: Job, staging: Staging) -> None:
         for count, (db_index, words) in enumerate(deletions(staging)):
-            if self._deps.is_primary():
-                self._deps.propagate(db_index, words)
+            if self._replication.is_primary:
+                self._propagate(db_index, words)
             if count % 8 == 7:
-                self._deps.settle()
+                self._loop.settle()
                 await trio.sleep(0)
-        if self._deps.is_primary():
-            self._deps.propagate(0, protocol.finish_words(job, success=False))
+        if self._replication.is_primary:
+            self._propagate(0, protocol.finish_words(job, success=False))
         job.finish(State.CANCELLED if job.cancelled else State.FAILED, job.message)
         self._deleting -= 1
         self._imports.pop(job.name, None)
         self._rest()
-        self._deps.settle()
+        self._loop.settle()
 
     def _rest(self) -> None:
         if not self._imports:
@@ -250,7 +261,7 @@ class Target:
                 job.move(State.ON_PRIMARY)
                 pending.append(incoming)
         self._imports.clear()
-        self._deps.after(0, self._rest)
+        self._timers.after(0, self._rest)
         return pending
 
     def _flushed(self) -> None:
@@ -298,22 +309,29 @@ class Target:
 
     def settle(self) -> None:
         """Sends the output that has been propagated so far."""
-        self._deps.settle()
+        self._loop.settle()
 
     def restore_functions(self, payload: bytes) -> None:
         """Loads a source's libraries, replacing ours of the same names."""
-        self._deps.restore_functions(payload)
+        self._scripting.restore(payload, b"REPLACE", True)
+        self._propagate(0, [b"FUNCTION", b"RESTORE", payload, b"REPLACE"])
 
     def out_of_memory(self) -> bool:
-        return self._deps.is_over_limit()
+        return self.is_over_limit()
 
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None:
         """Calls `then` when all replicas have caught up, and also after `within_ms`. There is no time-out if
         writes need the replicas' confirmation: then the source abandons this pause and tries again.
         """
-        if not self._deps.confirms():
-            self._deps.after(within_ms, then)
-        self._deps.replicated(then)
+        replication = self._replication
+        required = replication.primary.confirmation.required
+        if not required:
+            self._timers.after(within_ms, then)
+        online = sum(each.acknowledges for each in replication.primary.replicas.online())
+        if count := max(online, required):
+            replication.when_acknowledged(replication.offset(), count, lambda _count: then())
+        else:
+            then()
 
     def clean_up(self, incoming: Import) -> None:
         """An import has failed."""
@@ -324,23 +342,24 @@ class Target:
         job = incoming.job
         if self.prevent_failover:
             return True
-        if self._deps.has_granted():
+        if self._source.granted():
             return False
         source = self._cluster.core.state.members.get(job.source)
-        if source is None or not owned(job.slots, source.slots) or not self._deps.is_primary():
+        if source is None or not owned(job.slots, source.slots) or not self._replication.is_primary:
             incoming.fail("Slots are no longer owned by source node")
             return True
         self._gate.close(job.slots, reads=True)
-        self._deps.propagate(0, protocol.finish_words(job, success=True))
+        self._propagate(0, protocol.finish_words(job, success=True))
         self._cluster.order(lambda core, now_ms: core.take_slots(job.slots, above_epoch, now_ms))
         job.keys = self.publish(incoming.staging)
         job.finish(State.SUCCESS)
         self._cluster.order(
-            lambda core, now_ms: core.ask_majority(
-                lambda: self._deps.after(0, lambda: self._serve(incoming)), now_ms
-            )
+            lambda core, now_ms: core.ask_majority(partial(self._serve_soon, incoming), now_ms)
         )
         return True
+
+    def _serve_soon(self, incoming: Import) -> None:
+        self._timers.after(0, partial(self._serve, incoming))
 
     def _serve(self, incoming: Import) -> None:
         """A majority knows that the slots are ours."""
@@ -348,4 +367,4 @@ class Target:
         if self._imports.pop(job.name, None) is not None:
             self._cluster.order(lambda core, now_ms: core.insist_on(job.slots, job.source, now_ms))
             self._gate.open(job.slots)
-            self._deps.after(0, self._rest)
+            self._timers.after(0, self._rest)

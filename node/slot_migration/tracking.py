@@ -11,15 +11,16 @@ promoted replica makes the claim.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from node.base.errors import CommandError
+from node.base.timers import Timers
 from node.client.client import Client
+from node.cluster.service import Cluster
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
-from node.slot_migration.ownership import Cluster, owned
+from node.slot_migration.ownership import owned
 from node.slot_migration.staging import Propagate, Staging, StagingError
 from node.slot_migration.target import Target
 
@@ -40,8 +41,7 @@ class Tracked:
 class Tracking:
     """All tracked imports. While any is open, this sees the requests of the primary's client first.
 
-    `target` publishes and deletes staged keys. `after` calls back after the given milliseconds, outside any
-    command.
+    `target` publishes and deletes staged keys.
     """
 
     def __init__(
@@ -50,13 +50,13 @@ class Tracking:
         jobs: Jobs,
         target: Target,
         propagate: Propagate,
-        after: Callable[[int, Callable[[], None]], None],
+        timers: Timers,
     ) -> None:
         self._cluster = cluster
         self._jobs = jobs
         self._target = target
         self._propagate = propagate
-        self._after = after
+        self._timers = timers
         self._link: Client | None = None
         self._tracked: dict[bytes, Tracked] = {}
 
@@ -161,7 +161,7 @@ class Tracking:
         slots, state = tracked.job.slots, self._cluster.core.state
         source = state.members.get(tracked.source)
         if source is not None and owned(slots, source.slots):
-            self._after(
+            self._timers.after(
                 0, lambda: self._cluster.order(lambda core, now_ms: core.take_slots(slots, 0, now_ms))
             )
 
@@ -171,7 +171,7 @@ class Tracking:
         """
         self.settle_open()
         if self.is_staging:
-            self._after(LOOK_AGAIN_MS, self.restarted)
+            self._timers.after(LOOK_AGAIN_MS, self.restarted)
 
     def settle_open(self) -> None:
         """Resolves open imports after a restart. Their keys can be deleted, unless the process died while

@@ -42,7 +42,7 @@ LATE = (
     "encodings.idna",
     "node.app.run_sentinel",
     "node.app.wire_sentinel",
-    "node.app.wire_slot_migration",
+    "node.slot_migration.service",
 )
 """What nodes import when they need it: each fork would do so for itself."""
 ROOT = Path(__file__).parents[2]

@@ -259,7 +259,7 @@ def test_a_lowered_limit_is_obeyed_in_slices(client, used, monkeypatch):
     monkeypatch.setattr(module.time, "thread_time", passes)
     monkeypatch.setattr(module.time, "monotonic", passes)
     later: list[int] = []
-    monkeypatch.setattr(client.node.eviction, "_later", lambda ms, _work: later.append(ms))
+    monkeypatch.setattr(client.node.timers, "after", lambda ms, _work: later.append(ms))
     client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 100 * KB)
     client.node.eviction._goes_on = False
     client.node.eviction.relieve()

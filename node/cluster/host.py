@@ -1,29 +1,19 @@
-"""What the cluster service needs of the rest of the node, and what it does to it."""
+"""What the gossip core and the router ask about the node's data."""
 
 from __future__ import annotations
 
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from gossip.settings import StreamState
-from gossip.slots import SlotSet
 from node.base.clock import Clock
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
-from node.cluster.routing import Router
-from node.cluster.service import ClusterDeps
-from node.dispatch.blocking import Blocking
 from node.engine.crc16 import key_slot
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command
-from node.registry.spec import Flag
 from node.replication.service import Replication
-
-if TYPE_CHECKING:
-    from node.app.parts import Parts
-
 
 ALWAYS = "always"
 
@@ -82,61 +72,6 @@ class DataHost:
 
     def replicas_in_step(self) -> int:
         return self._replication.replicas_in_step()
-
-
-def cluster_deps(parts: Parts) -> ClusterDeps:
-    """How the core's local effects reach the rest of the node."""
-    clock, clients, replication = parts.clock, parts.clients, parts.replication
-
-    def drop_slots(slots: SlotSet) -> None:
-        dropped = parts.slot_cleanup.take(slots)
-        if dropped:
-            parts.watches.recheck()
-            parts.log.notice(f"Deleting {dropped} keys of slots that other nodes own now ({slots})")
-
-    def compare_old_keys(slots: SlotSet) -> None:
-        assert parts.migrations is not None
-        parts.migrations.old_keys.found(slots)
-
-    def flush_all() -> None:
-        for database in parts.databases:
-            database.clear()
-        parts.watches.recheck()
-
-    def pause_writes(duration_ms: int) -> None:
-        until_ms = clock.update_steady() + duration_ms
-        clients.pause("failover", until_ms, all_commands=False)
-        replication.hold_offset(until_ms)
-
-    def resume_writes() -> None:
-        clients.unpause("failover")
-        replication.hold_offset(0)
-
-    return ClusterDeps(
-        follow=replication.follow,
-        promote=replication.promote,
-        drop_slots=drop_slots,
-        compare_old_keys=compare_old_keys,
-        pause_writes=pause_writes,
-        resume_writes=resume_writes,
-        flush_all=flush_all,
-        fatal=lambda why: parts.lifecycle.request_shutdown(why, exit_status=1),
-        role_changed=parts.routes_changed,
-        in_script=lambda: parts.scripting.runs.current is not None,
-        before_sync=parts.faults.before_sync,
-        deliver=parts.pubsub.receive,
-    )
-
-
-def end_lost_waits(blocking: Blocking, router: Router) -> None:
-    """Redirects clients that are blocked on keys whose slots have moved away."""
-
-    def verdict(client: Client, keys: list[bytes]) -> bytes | None:
-        command = client.last_command
-        reads = command is not None and bool(command.flags & Flag.READONLY)
-        return router.route_waiting(client, key_slot(keys[0]), reads)
-
-    blocking.recheck(verdict)
 
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:
