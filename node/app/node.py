@@ -1,8 +1,4 @@
-"""The composition root: creates a node's parts from a configuration (node.app.parts) and wires them up.
-
-Services do not import each other. What one service needs from another is passed as a callable, here and in
-the `wire_*` modules.
-"""
+"""The composition root: creates a node's parts from a configuration (node.app.parts) and wires them up."""
 
 from __future__ import annotations
 
@@ -16,7 +12,6 @@ from node.app.wire_aof import reload_aof
 from node.app.wire_dispatch import wire_serving
 from node.app.wire_observe import observe
 from node.app.wire_routes import wire_routes
-from node.app.wire_scripting import wire_scripts
 from node.config.config import Config
 from node.config.file import Line
 
@@ -38,7 +33,6 @@ class Node(Parts):
         super().__init__(config, lines or {}, as_sentinel=as_sentinel)
         self.aof.reload = partial(reload_aof, self)
         wire_serving(self)
-        wire_scripts(self)
         wire_routes(self)
         self.metrics = observe(self)
 

@@ -1,8 +1,8 @@
 """Creates every part of a node, in dependency order.
 
-Nothing here touches a socket or a data file. A part gets its dependencies as constructor arguments; the
-`wire_*` modules assemble the larger sets, and register event callbacks. A dependency that is created later is
-passed as a callable that looks it up.
+Nothing here touches a socket or a data file. A service gets the services below it as constructor arguments
+(docs/architecture.md has their order). What it needs from a part that is created later is passed as a
+callable that looks it up.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
 from node.app.command_table import command_table
-from node.app.wire_dispatch import make_dispatcher, make_io_threads
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
@@ -30,8 +29,12 @@ from node.config import table as directives
 from node.config.config import Config
 from node.config.file import Line
 from node.dispatch.blocking import Blocking
+from node.dispatch.checks import Checks
+from node.dispatch.deps import CheckDeps
+from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.effects import Effects
 from node.dispatch.notifications import Notifications
+from node.dispatch.observers import Observers
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.pubsub import PubSub
 from node.dispatch.searches import Searches
@@ -49,6 +52,7 @@ from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
 from node.net.accepting import Admission
+from node.net.io_threads import IoThreads
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.clients_survey import ClientsSurvey
@@ -71,7 +75,7 @@ from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Forks
 from node.persistence.loading import Loading
 from node.persistence.reload import Reload
-from node.persistence.saving import SaveError, Saving
+from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.service import Replication
 from node.replication.stream import Stream
@@ -80,7 +84,7 @@ from node.server.containment import Containment
 from node.server.cron import Cron
 from node.server.importing import follow_import_mode
 from node.server.server import Server
-from node.server.shutdown import Lifecycle, ShutdownError
+from node.server.shutdown import Lifecycle
 from node.tls.contexts import Tls
 
 if TYPE_CHECKING:
@@ -131,16 +135,26 @@ class Parts:
             return self.cluster.core.state.me.is_replica
         return self.config[directives.REPLICAOF] is not None
 
-    def save_last(self, wanted: bool | None) -> None:
-        """Before the process ends: `wanted` as in ShutdownOptions.save. Raises ShutdownError."""
-        if self.loading.active or self.as_sentinel:
-            return  # while loading, the file has more data than memory; a sentinel has no file
-        if self.aof.is_starting:
-            raise ShutdownError("Writing initial AOF, can't exit.")
-        try:
-            self.saving.save_last(wanted)
-        except SaveError as failed:
-            raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
+    def make_dispatcher(self) -> Dispatcher:
+        deps = CheckDeps(
+            acl=self.acl,
+            clients=self.clients,
+            script_flags=self.scripting.flags_of,
+            busy_text=self.scripting.runs.busy_text,
+            route=self.cluster.router.route if self.cluster else None,
+            holds=[*([self.migrations.gate] if self.migrations else []), self.moving.flight.hindrance],
+            primary=lambda: self.replication.follower.primary,
+            relieve_memory=self.eviction.relieve,
+            aof_error=lambda: self.aof.writer.error,
+        )
+        checks = Checks(self.server_state, deps)
+        observers = Observers(
+            self.stats, self.timing, self.closer_look, self.slot_counters, self.monitors.clients
+        )
+        return Dispatcher(self.table, self.stats, self.clients, self.timers, checks, self.effects, observers)
+
+    def _is_moving_slot(self) -> bool:
+        return self.migrations is not None and self.migrations.is_holding
 
     def _has_primary(self) -> bool:
         return not self.replication.is_primary
@@ -213,7 +227,11 @@ class Parts:
         self.latency = Latency(config)
         self.monitors = Monitors()
         self.info = Info()
-        self.scripting = Scripting(config, self.log, self.server_state)
+        self.forks = Forks(self.log)
+        self.scripting = Scripting(
+            config, self.log, self.clock, self.server_state, self.errors, self.clients, self.propagation,
+            self.loop, self.forks, self.acl, self._is_moving_slot,
+        )  # fmt: skip
         self.memory = MemoryWatch(self.scripting.memory_bytes, lambda: self.changes.total)
         self.clients_survey = ClientsSurvey(self.clients.by_id, self.clock)
         self.memory_report = MemoryReport(
@@ -236,7 +254,6 @@ class Parts:
     def _make_storage(self) -> None:
         """Persistence and replication, both of which also carry the function libraries."""
         config, log = self.config, self.log
-        self.forks = Forks(self.log)
         self.loading = Loading(self.server_state)
         self.accesses = Accesses(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(
@@ -264,16 +281,6 @@ class Parts:
             self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.scripting, stream,
             self.new_client, lambda: self.dispatcher, self.is_importing,
         )  # fmt: skip
-        self.lifecycle = Lifecycle(
-            self.log,
-            config,
-            self.clients,
-            self.replication.lagging,
-            lambda: self.aof.is_first_base_coming and not self.loading.active,
-            self.save_last,
-            lambda: self.cluster is not None and self.cluster.core.state.me.votes,
-            self.replication.hand_over,
-        )
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
@@ -347,22 +354,19 @@ class Parts:
             self.scripting.take,
             self.is_replica,
         )
-        self.modules = Modules(
-            config,
-            self.log,
-            self.clients,
-            self.acl.categories,
-            lambda: self.dispatcher,
-            (self.acl.bind,),
-        )
+        self.lifecycle = Lifecycle(
+            self.log, config, self.clients, self.loading, self.saving, self.aof, self.replication,
+            self.cluster, as_sentinel=self.as_sentinel,
+        )  # fmt: skip
+        self.modules = Modules(config, self.log, self.clients, self.acl, lambda: self.dispatcher)
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
         services = self._services()
         if self.sentinels is not None:
             services.append(self.sentinels)
         self.table = command_table(services, lines, self.acl, self.modules, as_sentinel=self.as_sentinel)
         self._make_eviction()
-        self.dispatcher = make_dispatcher(self)
-        self.loop.connect_to(self.dispatcher, make_io_threads(self))
+        self.dispatcher = self.make_dispatcher()
+        self.loop.connect_to(self.dispatcher, self._make_io_threads())
         self.containment = Containment(
             self.errors, self.clients, self.propagation, self.dispatcher, self.loop
         )
@@ -382,9 +386,21 @@ class Parts:
         )
 
     def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:
-        from node.app.wire_sentinel import make_sentinels  # only sentinels need to import it
+        """`lines` are the configuration lines that start with `sentinel`. Raises ConfigFileError."""
+        from node.sentinel.service import Sentinels  # only sentinels need to import it
 
-        return make_sentinels(self, lines)
+        rng = random.Random(secrets.randbits(64))
+        return Sentinels(self.config, self.log, self.loop, self.pubsub, self.tls, lines, rng)
+
+    def _make_io_threads(self) -> IoThreads | None:
+        """`io-threads` counts the main thread too."""
+        config = self.config
+        if config[directives.IO_THREADS] == 1:
+            return None
+        threads = IoThreads(config[directives.IO_THREADS] - 1, self.loop.fileno())
+        threads.expect(config[directives.EVENTS_PER_IO_THREAD])
+        config.on_change(directives.EVENTS_PER_IO_THREAD, threads.expect)
+        return threads
 
     def _services(self) -> list[object]:
         """The services that command handlers may ask for: see node.registry.spec."""

@@ -110,7 +110,7 @@ class Life:
             f"Out of memory: the system refused an allocation with {used} in use. Set maxmemory below that."
         )
         try:
-            parts.save_last(None)
+            parts.lifecycle.save_last(None)
         except (ShutdownError, MemoryError) as failed:
             parts.log.warning(f"The data could not be saved: {str(failed) or 'out of memory'}")
 

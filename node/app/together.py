@@ -36,7 +36,7 @@ def start_together(words: Sequence[str], start: Callable[[list[str]], int]) -> i
     nodes = _by_node([word for word in words if word.strip()] or _words())
     if any("--sentinel" in arguments for arguments in nodes):
         load_for_sentinels()
-        import_module("node.app.wire_sentinel")
+        import_module("node.sentinel.service")
     gc.freeze()  # a collection would write to the shared pages
     for arguments in nodes:
         sys.stdout.flush()

@@ -1,21 +1,14 @@
-"""Wires up command dispatch: what its checks ask, and the services that react to commands."""
+"""Registers the services that react to commands and turns, and connects scripts to the dispatcher."""
 
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
+from node.app.parts import Parts
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
-from node.dispatch.checks import Checks
-from node.dispatch.deps import CheckDeps
-from node.dispatch.dispatcher import Dispatcher
-from node.dispatch.observers import Observers
 from node.engine.disposal import DELETED, EVICTED, EXPIRED, REPLACED, free_later
-from node.net.io_threads import IoThreads
-
-if TYPE_CHECKING:
-    from node.app.parts import Parts
+from node.scripting.supervision import ScriptDeps
 
 _LAZY = {
     directives.LAZYFREE_LAZY_EVICTION: EVICTED,
@@ -23,36 +16,6 @@ _LAZY = {
     directives.LAZYFREE_LAZY_SERVER_DEL: REPLACED,
     directives.LAZYFREE_LAZY_USER_DEL: DELETED,
 }
-
-
-def make_dispatcher(parts: Parts) -> Dispatcher:
-    deps = CheckDeps(
-        acl=parts.acl,
-        clients=parts.clients,
-        script_flags=parts.scripting.flags_of,
-        busy_text=parts.scripting.runs.busy_text,
-        route=parts.cluster.router.route if parts.cluster else None,
-        holds=[*([parts.migrations.gate] if parts.migrations else []), parts.moving.flight.hindrance],
-        primary=lambda: parts.replication.follower.primary,
-        relieve_memory=parts.eviction.relieve,
-        aof_error=lambda: parts.aof.writer.error,
-    )
-    checks = Checks(parts.server_state, deps)
-    observers = Observers(
-        parts.stats, parts.timing, parts.closer_look, parts.slot_counters, parts.monitors.clients
-    )
-    return Dispatcher(parts.table, parts.stats, parts.clients, parts.timers, checks, parts.effects, observers)
-
-
-def make_io_threads(parts: Parts) -> IoThreads | None:
-    """`io-threads` counts the main thread too."""
-    config = parts.config
-    if config[directives.IO_THREADS] == 1:
-        return None
-    threads = IoThreads(config[directives.IO_THREADS] - 1, parts.loop.fileno())
-    threads.expect(config[directives.EVENTS_PER_IO_THREAD])
-    config.on_change(directives.EVENTS_PER_IO_THREAD, threads.expect)
-    return threads
 
 
 def wire_serving(parts: Parts) -> None:
@@ -71,7 +34,20 @@ def wire_serving(parts: Parts) -> None:
     parts.cron.every_second.append(parts.server.tend)
     parts.cron.every_round.append(parts.saving.tick)
     parts.cron.due_in_s.append(parts.saving.due_in_s)
+    _connect_scripts(parts)
     _follow_settings(parts)
+
+
+def _connect_scripts(parts: Parts) -> None:
+    lifecycle, cluster = parts.lifecycle, parts.cluster
+    deps = ScriptDeps(
+        table=parts.table,
+        hear_peers=cluster.hear if cluster is not None else lambda: None,
+        is_ending=lambda: lifecycle.is_ending,
+        is_signalled=lambda: lifecycle.is_signalled,
+        forbidden=parts.acl.refusal_of_script,
+    )
+    parts.scripting.runs.connect(parts.dispatcher, deps)
 
 
 def _follow_settings(parts: Parts) -> None:

@@ -22,6 +22,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.quoting import quote
 from node.client.blocks import Block
@@ -72,18 +73,10 @@ def _shown(path: bytes) -> str:
 
 
 class Modules:
-    """One per node. `bind` must be called first. `categories` returns the ACL categories and `units` the
-    dispatcher; the `on_change` callbacks run when the set of commands changes.
-    """
+    """One per node. `bind` must be called first. `units` returns the dispatcher, which is created later."""
 
     def __init__(
-        self,
-        config: Config,
-        log: Log,
-        clients: Clients,
-        categories: Callable[[], Sequence[str]],
-        units: Callable[[], Dispatcher],
-        on_change: Sequence[Callable[[Table], None]],
+        self, config: Config, log: Log, clients: Clients, acl: Acl, units: Callable[[], Dispatcher]
     ) -> None:
         self._config = config
         self._log = log
@@ -91,9 +84,8 @@ class Modules:
         self._services: dict[type, object] = {}
         self._table: Table | None = None
         self.by_name: dict[bytes, Module] = {}
-        self._categories = categories
+        self._acl = acl
         self._units = units
-        self._on_change = on_change
         config.contribute("loadmodule", self._config_lines)
 
     def bind(self, table: Table, services: Mapping[type, object]) -> None:
@@ -128,7 +120,7 @@ class Modules:
         assert self._table is not None, "bind comes first"
         if source.name.encode() in self.by_name:
             raise ModuleError(f"a module named {source.name} is already loaded")
-        check(source.specs, self._table, self._categories())
+        check(source.specs, self._table, self._acl.categories())
         _set(source, settings(source.name.encode()))
         commands = [self._command(source, spec) for spec in source.specs]
         on_load = source.hook("on_load")
@@ -203,8 +195,7 @@ class Modules:
 
     def _changed(self) -> None:
         assert self._table is not None, "bind comes first"
-        for tell in self._on_change:
-            tell(self._table)
+        self._acl.bind(self._table)
 
     # Unloading
 

@@ -22,15 +22,20 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, NoReturn
+from typing import NoReturn
 
 import trio
 
+from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.base.integers import INT64_MAX
 from node.client.client import Client
-from node.keyspace.changes import Sink
+from node.client.registry import Clients
+from node.dispatch.propagation import PropagationLog
+from node.net.loop import EventLoop
+from node.observe.internal_errors import InternalErrors
 from node.observe.log import Log
-from node.persistence.child import run_child
+from node.persistence.child import Forks, run_child
 from node.resp.encode import RESP3, command, error
 from node.resp.request import RequestParser
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
@@ -41,6 +46,7 @@ from node.scripting.stepping import Stepping
 from node.scripting.supervision import Runs
 
 CHILDREN_MAX = 8
+_PAUSE = "script_debugger"  # the reason of the pause
 _WAITING_MAX = 64  # requests that a client may pipeline
 _READ_BYTES = 64 * 1024
 _ENDED = b"*1\r\n+<endsession>\r\n"
@@ -48,18 +54,6 @@ _NOT_KEPT = b"ERR The script's changes were not kept, because this node is not a
 
 Change = tuple[int, list[bytes]]
 NewInterpreter = Callable[[Stepping], Interpreter]
-
-
-class DebuggerDeps(NamedTuple):
-    """What the debugger needs from the rest of the node: see node.app.wire_scripting."""
-
-    fork: Callable[[], int]
-    tell_only: Callable[[Sink], None]  # in the child: sets the only change sink
-    hold_writes: Callable[[bool], None]  # holds or releases other clients' writes
-    may_write: Callable[[], bool]  # whether nothing else holds writes back
-    now_ms: Callable[[], int]
-    settle: Callable[[], None]
-    report: Callable[[Exception, Client], None]  # logs and counts an internal error
 
 
 class _Debugged:
@@ -82,18 +76,38 @@ class _Debugged:
 
 
 class Debugger:
-    """One per node. `wanted` are the clients whose next script is debugged."""
+    """One per node. `wanted` are the clients whose next script is debugged. `is_moving_slot` returns whether
+    a slot is changing hands.
+    """
 
-    deps: DebuggerDeps
-
-    def __init__(self, runs: Runs, log: Log, new_interpreter: NewInterpreter) -> None:
+    def __init__(
+        self,
+        runs: Runs,
+        log: Log,
+        clock: Clock,
+        errors: InternalErrors,
+        clients: Clients,
+        propagation: PropagationLog,
+        loop: EventLoop,
+        forks: Forks,
+        new_interpreter: NewInterpreter,
+        is_moving_slot: Callable[[], bool],
+    ) -> None:
         self._runs = runs
         self._log = log
+        self._clock = clock
+        self._errors = errors
+        self._clients = clients
+        self._propagation = propagation
+        self._loop = loop
+        self._forks = forks
         self._new_interpreter = new_interpreter
+        self._is_moving_slot = is_moving_slot
         self._keeping: set[int] = set()
         self._debugged: dict[int, _Debugged] = {}
         self._nursery: trio.Nursery | None = None
         self.wanted: set[int] = set()
+        clients.on_removed.append(self.forget)
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
@@ -125,7 +139,7 @@ class Debugger:
         ours, theirs = socket.socketpair()
         with theirs:
             try:
-                pid = self.deps.fork()
+                pid = self._forks.fork()
             except OSError as failed:
                 ours.close()
                 raise CommandError(b"ERR Fork() failed: can't run EVAL in debugging mode") from failed
@@ -135,7 +149,7 @@ class Debugger:
         self._debugged[client.id] = debugged
         client.intercept = debugged.take
         if debugged.keeps:
-            self.deps.hold_writes(True)
+            self._clients.pause(_PAUSE, INT64_MAX, all_commands=False)
         self._nursery.start_soon(self._attend, debugged, pid, ours)
         return b""
 
@@ -148,14 +162,14 @@ class Debugger:
                 async with trio.SocketStream(trio.socket.from_stdlib_socket(link)) as stream:
                     client.send(await self._relay(debugged, stream))
         except Exception as failed:  # noqa: BLE001  a bug costs only this client
-            self.deps.report(failed, client)
+            self._errors.report(failed, client)
         finally:
             os.kill(pid, signal.SIGKILL)
             del self._debugged[client.id]
             if debugged.keeps:
-                self.deps.hold_writes(False)
+                self._clients.unpause(_PAUSE)
             client.close_after_reply()
-            self.deps.settle()
+            self._loop.settle()
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(os.waitpid, pid, 0)
 
@@ -170,7 +184,7 @@ class Debugger:
                         changes.append((int(told[1]), told[2:]))
                     elif told[0] == b"stop":
                         debugged.run.client.send(told[1])
-                        self.deps.settle()
+                        self._loop.settle()
                         await stream.send_all(command(await debugged.requests.receive()))
                     else:
                         return b"".join([told[1], self._keep(debugged, changes) or told[2]])
@@ -180,11 +194,11 @@ class Debugger:
         """Applies the child's changes to this node; returns the error if one is refused."""
         if not changes:
             return None
-        if not self.deps.may_write():
+        if set(self._clients.pauses()) != {_PAUSE} or self._is_moving_slot():
             return error(_NOT_KEPT)
         runs, debugged_run = self._runs, debugged.run
         client = debugged_run.client
-        client.now_ms = self.deps.now_ms()
+        client.now_ms = self._clock.update()
         run = Run(client, debugged_run.argv, debugged_run.name, None, False)
         try:
             runs.check(run, False)
@@ -216,7 +230,8 @@ class Debugger:
                 if argv[0] not in (b"MULTI", b"EXEC"):
                     link.sendall(command([b"change", b"%d" % db_index, *argv]))
 
-        self.deps.tell_only(tell)
+        self._propagation.sinks[:] = [tell]
+        self._propagation.files.clear()
         stepping = Stepping(debugged.run.argv[1], self._runs, converse)
         try:
             reply = self._run(debugged, self._new_interpreter(stepping))
@@ -236,7 +251,7 @@ class Debugger:
             return interpreter.run_script(run.name, for_resp3, debugged.key_count, run.argv[3:])[0]
         finally:
             self._runs.finish(run)
-            self._runs.deps.propagation.drain()
+            self._propagation.drain()
 
 
 def _end() -> NoReturn:

@@ -7,14 +7,22 @@ libraries are reloaded at once.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
 
+from node.acl.service import Acl
+from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.state import ServerState
+from node.client.registry import Clients
 from node.config.config import Config
+from node.dispatch.propagation import PropagationLog
+from node.net.loop import EventLoop
 from node.observe.info import Fields, Of, Sources
+from node.observe.internal_errors import InternalErrors
 from node.observe.log import Log
 from node.observe.memory import human
+from node.persistence.child import Forks
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError
 from node.rdb.file import OP_FUNCTION, OP_FUNCTION_PRE_RELEASE
@@ -34,12 +42,36 @@ from node.scripting.supervision import Runs
 class Scripting(Evaluation):
     """One per node."""
 
-    def __init__(self, config: Config, log: Log, server_state: ServerState) -> None:
-        super().__init__(Runs(config, log, server_state), Scripts())
+    def __init__(
+        self,
+        config: Config,
+        log: Log,
+        clock: Clock,
+        server_state: ServerState,
+        errors: InternalErrors,
+        clients: Clients,
+        propagation: PropagationLog,
+        loop: EventLoop,
+        forks: Forks,
+        acl: Acl,
+        is_moving_slot: Callable[[], bool],
+    ) -> None:
+        super().__init__(Runs(config, log, server_state, propagation, loop, acl), Scripts())
         self._log = log
         self._for_scripts: Interpreter | None = None
         self._for_functions: Interpreter | None = None
-        self.debugger = Debugger(self.runs, log, _debugged_interpreter)
+        self.debugger = Debugger(
+            self.runs,
+            log,
+            clock,
+            errors,
+            clients,
+            propagation,
+            loop,
+            forks,
+            _debugged_interpreter,
+            is_moving_slot,
+        )
         self.debugged = self.debugger.wanted
 
     def _new_interpreter(self) -> Interpreter:

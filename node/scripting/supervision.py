@@ -19,12 +19,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.state import ServerState, StateFlag
 from node.client.client import Client
 from node.config.config import Config
 from node.config.table import BUSY_REPLY_THRESHOLD
 from node.dispatch.propagation import PropagationLog
+from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.registry.command import Command
 from node.registry.registry import Table
@@ -41,26 +43,34 @@ _LEFT = b"ERR The script was stopped before it wrote anything, because the serve
 
 @dataclass
 class ScriptDeps:
-    """What scripts need from the rest of the node."""
+    """What scripts need from the parts that are created later, and what the compiled calls ask."""
 
     table: Table
-    propagation: PropagationLog
-    serve_others: Callable[[], None]  # serves the other clients that are ready
     hear_peers: Callable[[], None]  # serves the cluster bus
     is_ending: Callable[[], bool]  # whether a client has requested an immediate shutdown
     is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
     forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
-    may_run: Callable[[Client, Command, list[bytes]], bool]  # whether the client's user may run it
 
 
 class Runs(ScriptCalls):
     """One per node; the object that Lua calls (`node.scripting.interpreter.Surroundings`)."""
 
-    def __init__(self, config: Config, log: Log, server_state: ServerState) -> None:
+    def __init__(
+        self,
+        config: Config,
+        log: Log,
+        server_state: ServerState,
+        propagation: PropagationLog,
+        loop: EventLoop,
+        acl: Acl,
+    ) -> None:
         super().__init__(server_state)
         self._config = config
         self._log = log
         self._server_state = server_state
+        self._propagation = propagation
+        self._loop = loop
+        self._acl = acl
         self._load_until_s = 0.0
 
     @contextmanager
@@ -79,7 +89,7 @@ class Runs(ScriptCalls):
         if run.end is not None or now_ns < run.next_look_ns:
             return run.end
         if now_ns > max(run.next_peers_ns, run.started_ns + _PEERS_FROM_NS):
-            self.deps.propagation.drain()
+            self._propagation.drain()
             self.deps.hear_peers()
             run.next_peers_ns = now_ns + _PEERS_LOOK_NS
         run.next_look_ns = now_ns + _LOOK_NS
@@ -94,7 +104,7 @@ class Runs(ScriptCalls):
                 f"killing the script using the {_kill_command(run)} command. Script name is: "
                 f"{run.name.decode('utf-8', 'backslashreplace')}."
             )
-        self.deps.serve_others()
+        self._loop.pump()
         if self.deps.is_ending():
             run.end = ENDED
         elif self.deps.is_signalled() and not run.wrote and not run.client.from_primary:
@@ -113,10 +123,10 @@ class Runs(ScriptCalls):
         command = self.deps.table.resolve(argv)
         if command is None or not command.arity_fits(len(argv)):
             return None
-        return self.deps.may_run(self.current.client, command, argv)
+        return self._acl.denial(self.current.client, command, argv) is None
 
     def set_repl(self, flags: int) -> None:
-        self.deps.propagation.targets = flags
+        self._propagation.targets = flags
 
     def set_resp(self, version: int) -> None:
         assert self.current is not None

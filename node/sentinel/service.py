@@ -9,10 +9,11 @@ Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from random import Random
 
 import trio
@@ -29,41 +30,43 @@ from node.base.errors import CommandError
 from node.config import table as directives
 from node.config.config import Config
 from node.config.file import Line
+from node.dispatch.pubsub import PubSub
+from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.sentinel.conf_file import ConfFile
-from node.sentinel.connection import Poller
 from node.sentinel.hosts import Names
 from node.sentinel.links import Manners, ServerLink, Surroundings
 from node.sentinel.scripts import Scripts
 from node.sentinel.views import Fields, Views
+from node.tls.contexts import Tls
 from node.tls.socket import TlsSocket
 
 NOT_SAVED = b"ERR This sentinel cannot write its configuration file, and does not vote"
 
 NEWS_S = 0.5
 HELLOS_MAX = 10_000
-
-
-@dataclass(frozen=True, slots=True)
-class SentinelDeps:
-    """What a sentinel needs of the rest of its process."""
-
-    poller: Poller
-    publish: Callable[[bytes, bytes], object]  # to subscribers: channel, message
-    settle: Callable[[], None]  # flushes pending output
-    secure: Callable[[socket.socket], TlsSocket | None]
-    crash: Callable[[str], None]  # exits the process at once, with this reason
+CRASHED = 99
+"""The exit status of SENTINEL SIMULATE-FAILURE."""
 
 
 class Sentinels:
     """One per process in sentinel mode. Construction raises ConfigFileError for an unusable file."""
 
     def __init__(
-        self, config: Config, log: Log, lines: Sequence[Line], deps: SentinelDeps, rng: Random
+        self,
+        config: Config,
+        log: Log,
+        loop: EventLoop,
+        pubsub: PubSub,
+        tls: Tls,
+        lines: Sequence[Line],
+        rng: Random,
     ) -> None:
         self._config = config
         self._log = log
-        self._deps = deps
+        self._loop = loop
+        self._pubsub = pubsub
+        self._tls = tls
         self._clock = Clock()
         self.file = ConfFile(config, lines, rng, self._clock.update_steady())
         self._set_port()
@@ -82,8 +85,12 @@ class Sentinels:
         self._is_unsaved = False
         self._has_news = False  # there are unsaved changes that commit us to nothing
         self._surroundings = Surroundings(
-            deps.poller, deps.secure, lambda: config[directives.BIND_SOURCE_ADDR], self._after
+            loop, self._secure, lambda: config[directives.BIND_SOURCE_ADDR], self._after
         )
+
+    def _secure(self, plain: socket.socket) -> TlsSocket | None:
+        client = self._tls.to_primary()
+        return None if client is None else TlsSocket.over(plain, client.context, server_side=False)
 
     def _set_port(self) -> None:
         config = self._config
@@ -104,7 +111,7 @@ class Sentinels:
 
     def settle(self) -> None:
         """Flushes pending output, for a caller that answers a client outside its turn."""
-        self._deps.settle()
+        self._loop.settle()
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
@@ -137,7 +144,7 @@ class Sentinels:
             if now_ms >= self.core.next_deadline_ms():
                 self.core.tick(now_ms)
                 self.carry_out()
-                self._deps.settle()
+                self._loop.settle()
 
     def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
         if self._nursery is not None:
@@ -281,7 +288,8 @@ class Sentinels:
             case effects.Log(level=level, text=text):
                 getattr(self._log, level.value)(text)
             case effects.Crash(when=when):
-                self._deps.crash(f"Failure simulation: this Sentinel crashes {when}")
+                self._log.warning(f"Failure simulation: this Sentinel crashes {when}")
+                os._exit(CRASHED)
             case ReconfigureClients():
                 self._reconfigure_clients(effect)
             case effects.Open():
@@ -329,7 +337,7 @@ class Sentinels:
         getattr(self._log, event.level.value)(f"{event.type} {event.text}")
         if event.level is Level.DEBUG:
             return
-        self._deps.publish(event.type.encode(), event.text.encode())
+        self._pubsub.receive(event.type.encode(), event.text.encode())
         master = self.core.state.masters.get(event.master)
         if event.level is Level.WARNING and master is not None and master.settings.notification_script:
             self.scripts.add(master.settings.notification_script, event.type, event.text)

@@ -20,9 +20,14 @@ import trio
 
 from node.base.integers import INT64_MAX
 from node.client.registry import Clients
+from node.cluster.service import Cluster
 from node.config.config import Config
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.observe.log import Log
+from node.persistence.aof.service import Aof
+from node.persistence.loading import Loading
+from node.persistence.saving import SaveError, Saving
+from node.replication.service import Replication
 
 _LOOK_AGAIN_S = 0.02
 _REASON = "shutdown"
@@ -47,33 +52,30 @@ class ShutdownOptions(NamedTuple):
 
 
 class Lifecycle:
-    """Drives the shutdown.
-
-    `lagging` describes the replicas that lack data. `is_first_file_coming` says whether the initial AOF is
-    still being written. `final_save` is called with ShutdownOptions.save and raises ShutdownError.
-    `is_voting` says whether this is a cluster primary with slots, and `hand_over` gives those to a replica.
-    The `on_failure` callbacks run once when a shutdown is abandoned.
-    """
+    """Drives the shutdown. The `on_failure` callbacks run once when a shutdown is abandoned."""
 
     def __init__(
         self,
         log: Log,
         config: Config,
         clients: Clients,
-        lagging: Callable[[], list[str]],
-        is_first_file_coming: Callable[[], bool],
-        final_save: Callable[[bool | None], None],
-        is_voting: Callable[[], bool],
-        hand_over: Callable[[], None],
+        loading: Loading,
+        saving: Saving,
+        aof: Aof,
+        replication: Replication,
+        cluster: Cluster | None,
+        *,
+        as_sentinel: bool,
     ) -> None:
         self._log = log
         self._config = config
         self._clients = clients
-        self._lagging = lagging
-        self._is_first_file_coming = is_first_file_coming
-        self._final_save = final_save
-        self._is_voting = is_voting
-        self._hand_over = hand_over
+        self._loading = loading
+        self._saving = saving
+        self._aof = aof
+        self._replication = replication
+        self._cluster = cluster
+        self._as_sentinel = as_sentinel
         self._requested = trio.Event()
         self._aborted = trio.Event()
         self._prepared = False
@@ -118,6 +120,24 @@ class Lifecycle:
             if not aborted.is_set() and self._prepare():
                 return
 
+    def save_last(self, wanted: bool | None) -> None:
+        """Before the process ends: `wanted` as in ShutdownOptions.save. Raises ShutdownError."""
+        if self._loading.active or self._as_sentinel:
+            return  # while loading, the file has more data than memory; a sentinel has no file
+        if self._aof.is_starting:
+            raise ShutdownError("Writing initial AOF, can't exit.")
+        try:
+            self._saving.save_last(wanted)
+        except SaveError as failed:
+            raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
+
+    def _is_voting(self) -> bool:
+        """Whether this is a cluster primary with slots."""
+        return self._cluster is not None and self._cluster.core.state.me.votes
+
+    def _is_first_file_coming(self) -> bool:
+        return self._aof.is_first_base_coming and not self._loading.active
+
     def _may_end(self) -> bool:
         """Whether the cluster can spare this node or the shutdown is forced; if not, abandons it."""
         if not self._is_voting():
@@ -139,21 +159,21 @@ class Lifecycle:
 
     async def _wait_for_replicas(self, aborted: trio.Event) -> None:
         timeout_s = self._config[SHUTDOWN_TIMEOUT]
-        if aborted.is_set() or self._options.now or not timeout_s or not self._lagging():
+        if aborted.is_set() or self._options.now or not timeout_s or not self._replication.lagging():
             return
         self._log.notice("Waiting for replicas before shutting down.")
         self._clients.pause(_REASON, INT64_MAX, all_commands=False)
         with trio.move_on_after(timeout_s):
-            while self._lagging() and not aborted.is_set():
+            while self._replication.lagging() and not aborted.is_set():
                 with trio.move_on_after(_LOOK_AGAIN_S):
                     await aborted.wait()
 
     def _prepare(self) -> bool:
         """Runs the steps required before the exit; False if they fail and the node keeps running."""
-        for replica in self._lagging():
+        for replica in self._replication.lagging():
             self._log.notice(f"Lagging replica {replica}.")
         try:
-            self._final_save(self._options.save)
+            self.save_last(self._options.save)
         except ShutdownError as refused:
             self._log.warning(str(refused))
             if not self._options.force:
@@ -162,7 +182,7 @@ class Lifecycle:
                 return False
         self._prepared = True
         if self._options.failover and self._is_voting():
-            self._hand_over()
+            self._replication.hand_over()
         return True
 
     def _give_up(self) -> None:

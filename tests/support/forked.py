@@ -41,7 +41,7 @@ LATE = (
     "encodings.ascii",
     "encodings.idna",
     "node.app.run_sentinel",
-    "node.app.wire_sentinel",
+    "node.sentinel.service",
     "node.slot_migration.service",
 )
 """What nodes import when they need it: each fork would do so for itself."""

@@ -207,7 +207,7 @@ class Meddler:
 
     def __init__(self, node: Any, requests: list[tuple[Any, tuple[str, ...]]]) -> None:
         node.config.store(BUSY_REPLY_THRESHOLD, 1)
-        node.scripting.runs.deps.serve_others = self
+        node.loop.pump = self
         self.requests = requests
         self.replies: list[bytes] = []
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 import trio
 import trio.testing
@@ -13,7 +15,9 @@ from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.observe.log import Log
-from node.server.shutdown import Lifecycle, ShutdownError, ShutdownOptions
+from node.persistence.loading import Loading
+from node.persistence.saving import SaveError
+from node.server.shutdown import Lifecycle, ShutdownOptions
 
 
 class Surroundings:
@@ -28,13 +32,13 @@ class Surroundings:
         self.clients = Clients(clock, ServerState(), self.timers, pytest.fail, lambda _error: None)
         self.lagging: list[str] = []
         self.failure = ""
-        self.is_first_file_coming = False
-        self.is_voting = False
+        self.is_first_base_coming = self.is_starting = False
+        self.votes = False
         self.handed_over: list[list[str]] = []
 
-    def save(self, _wanted: bool | None) -> None:
+    def save_last(self, _wanted: bool | None) -> None:
         if self.failure:
-            raise ShutdownError(self.failure)
+            raise SaveError(self.failure)
 
 
 @pytest.fixture
@@ -44,16 +48,16 @@ def around():
 
 @pytest.fixture
 def lifecycle(around):
-    return Lifecycle(
-        Log("nothing"),
-        around.config,
-        around.clients,
-        lambda: list(around.lagging),
-        lambda: around.is_first_file_coming,
-        around.save,
-        lambda: around.is_voting,
-        lambda: around.handed_over.append(around.lagging.copy()),
+    replication = SimpleNamespace(
+        lagging=lambda: list(around.lagging),
+        hand_over=lambda: around.handed_over.append(around.lagging.copy()),
     )
+    cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=around)))
+    loading = Loading(ServerState())
+    return Lifecycle(
+        Log("nothing"), around.config, around.clients, loading, around, around, replication, cluster,
+        as_sentinel=False,
+    )  # fmt: skip
 
 
 async def test_it_ends_at_once_when_nothing_lags(lifecycle, autojump_clock):
@@ -85,7 +89,7 @@ async def test_it_waits_no_longer_than_shutdown_timeout(around, lifecycle, autoj
 
 async def test_it_waits_until_the_first_file_is_written(around, lifecycle, autojump_clock):
     """However long that takes, also when it is not to wait for replicas, and not when it is forced."""
-    around.is_first_file_coming = True
+    around.is_first_base_coming = True
     async with trio.open_nursery() as nursery:
         lifecycle.request_shutdown("because", options=ShutdownOptions(now=True))
         nursery.start_soon(lifecycle.wait)
@@ -94,12 +98,12 @@ async def test_it_waits_until_the_first_file_is_written(around, lifecycle, autoj
         assert not lifecycle.is_ending
         lifecycle.request_shutdown("because")
         await trio.sleep(100)
-        around.is_first_file_coming = False
+        around.is_first_base_coming = False
     assert 200 <= trio.current_time() < 200.1
 
 
 async def test_a_forced_one_does_not_wait_for_the_first_file(around, lifecycle, autojump_clock):
-    around.is_first_file_coming = True
+    around.is_first_base_coming = True
     lifecycle.request_shutdown("because", options=ShutdownOptions(force=True))
     await lifecycle.wait()
     assert trio.current_time() == pytest.approx(0, abs=0.01)
@@ -155,7 +159,7 @@ async def test_the_first_request_counts(lifecycle, autojump_clock):
 
 async def test_a_safe_one_leaves_a_voting_primary_alone_unless_forced(around, lifecycle, autojump_clock):
     refused: list[bool] = []
-    around.is_voting = True
+    around.votes = True
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lifecycle.wait)
         lifecycle.request_shutdown("because", options=ShutdownOptions(safe=True))
@@ -175,7 +179,7 @@ async def test_a_safe_one_ends_who_does_not_vote(lifecycle, autojump_clock):
 
 @pytest.mark.parametrize("votes", [True, False])
 async def test_a_voting_primary_hands_over_when_it_has_saved(around, lifecycle, autojump_clock, votes):
-    around.is_voting, around.lagging, around.failure = votes, ["127.0.0.1:7"], "the disk is full"
+    around.votes, around.lagging, around.failure = votes, ["127.0.0.1:7"], "the disk is full"
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lifecycle.wait)
         lifecycle.request_shutdown("because", options=ShutdownOptions(failover=True))

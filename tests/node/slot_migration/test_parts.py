@@ -10,7 +10,6 @@ import pytest
 
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
-from node.app.wire_dispatch import make_dispatcher
 from node.base.state import StateFlag
 from node.rdb.primitives import FieldExpiry
 from node.resp.request import RequestParser
@@ -34,7 +33,7 @@ def gate(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotGate:
     """Is consulted for the node's requests, as in a cluster."""
     made = SlotGate(node.server_state, node.clients.end_block)
     monkeypatch.setattr(node, "migrations", SimpleNamespace(gate=made.check))
-    node.dispatcher = make_dispatcher(node)
+    node.dispatcher = node.make_dispatcher()
     node.dispatcher.containment = node.containment
     node.loop.connect_to(node.dispatcher, None)
     return made

@@ -336,7 +336,7 @@ def test_nobody_exits_while_the_first_base_is_in_the_making(client: Any) -> None
     node.forks.claim("rdb")
     _config(client, "appendonly", "yes")
     with pytest.raises(ShutdownError, match="Writing initial AOF"):
-        node.save_last(None)
+        node.lifecycle.save_last(None)
     node.forks.release()
 
 
