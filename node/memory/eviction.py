@@ -58,6 +58,7 @@ GO_ON_MS = 2
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
 _BATCH_KEYS = 256
+_LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 32 << 10
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
@@ -117,7 +118,8 @@ class Eviction:
     # Settings
 
     def _set_limit(self, limit_bytes: int) -> None:
-        self._limit_bytes, self._margin_bytes = limit_bytes, min(limit_bytes >> 10, _MARGIN_BYTES_MAX)
+        self._limit_bytes = min(limit_bytes, _LIMIT_BYTES_MAX)
+        self._margin_bytes = min(limit_bytes >> 10, _MARGIN_BYTES_MAX)
         self._server_state.set(StateFlag.MAXMEMORY, limit_bytes > 0)
         self.start_afresh()
 
