@@ -4,10 +4,11 @@ When. Before each command the dispatcher compares the allocators' running total 
 calls `relieve` if it is higher. Python's small objects are not in that total. They change slowly, and
 measuring them may take `SHARE` of the time (`node.observe.memory`).
 
-How much. Each call frees a margin beyond the limit, a thousandth of it, so that a full cache gets here once
-for dozens of writes. What has been added since the last call is evicted at once, within `GROWTH_S`. The rest,
-as after the limit was lowered, is evicted in slices of 0.5 ms (`maxmemory-eviction-tenacity`) between turns,
-so it stalls no client. These are CPU times, so that a busy machine evicts as much as an idle one.
+How much. Each call frees a margin beyond the limit, up to 1/256 of it and one batch of keys, so that a full
+cache gets here once for a hundred writes. What has been added since the last call is evicted at once, within
+`GROWTH_S`. The rest, as after the limit was lowered, is evicted in slices of 0.5 ms
+(`maxmemory-eviction-tenacity`) between turns, so it stalls no client. These are CPU times, so that a busy
+machine evicts as much as an idle one.
 
 When the policy leaves nothing to evict, `StateFlag.OUT_OF_MEMORY` is set: the dispatcher refuses commands
 that may need memory, and calls `relieve` again once a key has changed or the total is within the limit.
@@ -57,9 +58,9 @@ GROWTH_S = 0.025
 GO_ON_MS = 2
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
-_BATCH_KEYS = 256
+_BATCH_KEYS = 128
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
-_MARGIN_BYTES_MAX = 32 << 10
+_MARGIN_BYTES_MAX = 256 << 10
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
@@ -119,7 +120,7 @@ class Eviction:
 
     def _set_limit(self, limit_bytes: int) -> None:
         self._limit_bytes = min(limit_bytes, _LIMIT_BYTES_MAX)
-        self._margin_bytes = min(limit_bytes >> 10, _MARGIN_BYTES_MAX)
+        self._margin_bytes = min(limit_bytes >> 8, _MARGIN_BYTES_MAX)
         self._server_state.set(StateFlag.MAXMEMORY, limit_bytes > 0)
         self.start_afresh()
 
@@ -248,13 +249,13 @@ class Eviction:
             self._stats.evicted_keys += count
             freed_bytes += freed
             self._apply_removed()
-            if not count or freed_bytes >= wanted_bytes:
+            if not count or freed_bytes >= over_bytes:
                 break
             if time.thread_time() - begin_s > max(
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
-        if count and (freed_bytes < wanted_bytes or not self._disposal.is_idle):
+        if count and (freed_bytes < over_bytes or not self._disposal.is_idle):
             self._go_on_soon()
         return count > 0
 

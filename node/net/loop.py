@@ -16,7 +16,7 @@ from node.base.clock import Clock
 from node.net.idleness import Idleness
 from node.net.turns import Turns
 
-PARK_AFTER_S = 0.02
+PARK_AFTER_S = 0.5
 
 
 class Source(Protocol):

@@ -27,7 +27,7 @@ from node.engine.disposal cimport EVICTED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.key_expiry cimport KeyDeadlines
 from node.engine.keyspace.partition cimport Table
-from node.engine.keyspace.slots cimport SLOTS, table_at
+from node.engine.keyspace.slots cimport PAGE_BITS, PAGE_SLOTS, SLOTS, table_at
 from node.engine.memory cimport free, prefetch, resized
 from node.engine.random cimport below, next_random
 from node.engine.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes
@@ -39,7 +39,7 @@ cdef enum:
     SIZE_SAMPLES = 5  # elements sampled to estimate the size of a big value
     MISSES_MAX = 8  # draws in a row of slots that have no candidates left
     DRAWS_MIN = 64
-    AHEAD = 3
+    AHEAD = 8
 
 cdef enum:
     BY_USE = 0
@@ -160,13 +160,14 @@ cdef class Victims:
         """Slots are drawn a few samples ahead, so that each pointer on the way to their keys can be prefetched."""
         cdef int slot = lottery.drawn[0]
         cdef PyObject* table
-        lottery.drawn[0], lottery.drawn[1] = lottery.drawn[1], lottery.drawn[2]
-        lottery.drawn[2] = lottery.tickets[below(&self._random, lottery.ticket_count)]
-        if (table := table_at(db.slots, lottery.drawn[2])) != NULL:
+        memmove(lottery.drawn, &lottery.drawn[1], (AHEAD - 1) * sizeof(int))
+        cdef int last = lottery.tickets[below(&self._random, lottery.ticket_count)]
+        lottery.drawn[AHEAD - 1] = last
+        prefetch(&db.slots.pages[last >> PAGE_BITS][last & (PAGE_SLOTS - 1)])
+        if (table := table_at(db.slots, lottery.drawn[4])) != NULL:
             prefetch(&(<Table> table).data)
+            prefetch(&(<Table> table).data.count)
         if (table := table_at(db.slots, lottery.drawn[1])) != NULL:
-            prefetch((<Table> table).data.directory)
-        if (table := table_at(db.slots, lottery.drawn[0])) != NULL:
             prefetch((<Table> table).data.directory[0])
             prefetch(<char*> (<Table> table).data.directory[0] + 64)
         return slot

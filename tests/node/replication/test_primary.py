@@ -35,6 +35,16 @@ def test_full_synchronisation_of_a_small_data_set(node: Node, client: Any, repli
     assert node.replication.offset() == len(SELECT_0 + command([b"SET", b"k", b"w"]))
 
 
+def test_a_write_is_sent_to_replicas_before_its_reply(client: Any, replica: Any) -> None:
+    """Or a primary that is killed in between has acknowledged a write that no replica has."""
+    replica.full_sync()
+    sent: list[bytes] = []
+    for each in (client, replica):
+        each.transport.send = lambda data: sent.append(data) or len(data)
+    client.raw("SET", "k", "v")
+    assert sent == [SELECT_0 + command([b"SET", b"k", b"v"]), b"+OK\r\n"]
+
+
 def test_nothing_is_counted_before_there_is_a_backlog(node: Node, client: Any) -> None:
     """INFO's master_repl_offset stays 0 on a primary that never had a replica."""
     client.call("SET", "k", "v")
