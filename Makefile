@@ -24,7 +24,7 @@ help:
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
-	@echo "make bench        one node beside Valkey and Redis: rates, memory per key, the CPU of every command"
+	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command"
 	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it"
 	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
@@ -143,7 +143,11 @@ format: $(VENV)/installed-for-tests
 
 bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/bench.py
-	@$(BIN)/python tests/bench/commands.py --table
+	@$(BIN)/python tests/bench/states.py --cpu 0
+	@$(BIN)/python tests/bench/steady.py
+	@$(BIN)/python tests/bench/connecting.py --cpu 0
+	@$(BIN)/python tests/bench/commands.py --cpu 0 --table
+	@$(BIN)/python tests/bench/migration.py
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py
