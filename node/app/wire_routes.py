@@ -12,7 +12,7 @@ from node.client.client import Client
 from node.cluster.routing import Router
 from node.cluster.service import Cluster
 from node.dispatch.blocking import Blocking
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.registry.spec import Flag
 
 

@@ -8,7 +8,7 @@ from node.base.counters cimport Counters
 from node.client.blocks cimport Block
 from node.client.modes cimport Subscriptions, Tracked, Transaction, Watch
 from node.client.output cimport Output, iovec
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.rights cimport Rights

@@ -20,9 +20,9 @@ from cpython.ref cimport Py_DECREF, Py_INCREF
 from libc.string cimport memmove
 
 from node.client.output cimport append_output, count_chunks, move_output
-from node.engine.buffer cimport close as close_buffer, reserve
+from node.engine.core.buffer cimport close as close_buffer, reserve
 
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.resp.encode import RESP2, RESP3
 from node.resp.request import MAX_BULK_BYTES
 

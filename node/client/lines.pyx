@@ -13,8 +13,8 @@ from libc.stdint cimport int64_t
 from libc.string cimport strlen
 
 from node.client.client cimport READABLE, WRITABLE, Client
-from node.engine.buffer cimport Buffer, append, clear, reserve
-from node.engine.numbers cimport write_integer
+from node.engine.core.buffer cimport Buffer, append, clear, reserve
+from node.engine.core.numbers cimport write_integer
 
 import sys
 

@@ -1,6 +1,6 @@
 """See modes.pyx."""
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.database cimport Keyspace
 
 

@@ -3,7 +3,7 @@
 
 cimport cython
 
-from node.engine.buffer cimport close
+from node.engine.core.buffer cimport close
 from node.engine.request cimport Request
 from node.resp.request cimport parse_encoded
 

@@ -3,7 +3,7 @@
 
 from libc.string cimport memcpy
 
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 
 cdef enum:
     CHUNK_BYTES_MIN = 200

@@ -9,7 +9,7 @@ from gossip.settings import StreamState
 from node.base.clock import Clock
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command

@@ -13,7 +13,7 @@ from node.client.client cimport Client
 from node.client.table cimport ClientTable
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.replication.links cimport AckWaiter, Links, Sender
 from node.replication.reader cimport StreamReader
 

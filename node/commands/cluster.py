@@ -14,7 +14,7 @@ from node.cluster.endpoints import Audience, audience
 from node.cluster.routing import copy_error
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.registry.args import integer
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FAST, LOADING, STALE, command, container

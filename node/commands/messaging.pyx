@@ -12,7 +12,7 @@ from node.dispatch.call cimport Call, server_handler
 from node.dispatch.channels cimport CHANNEL, PATTERN, SHARD_CHANNEL, Channels, Kind
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport TO_REPLICAS
-from node.engine.buffer cimport Buffer, close
+from node.engine.core.buffer cimport Buffer, close
 
 from node.dispatch.pubsub import TURN_MESSAGES, PubSub
 from node.registry.keyspec import KeyFlag, key, keys

@@ -9,7 +9,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, LAZYFREE_LAZY_USER_FLUSH
-from node.engine.disposal import drop_all
+from node.engine.core.disposal import drop_all
 from node.keyspace.changes import EventClass
 from node.keyspace.database import Database
 from node.keyspace.disposal import Disposal

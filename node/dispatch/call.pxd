@@ -4,7 +4,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
 from node.client.client cimport Client
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.request cimport Request
 from node.registry.command cimport Command, CommandIndex, ServerHandler
 

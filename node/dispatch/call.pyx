@@ -12,12 +12,12 @@ from libc.string cimport memcpy
 
 from node.client.modes cimport NO_SLOT
 from node.client.output cimport iovec
-from node.engine.buffer cimport append, close, reserve
-from node.engine.crc16 cimport slot_of
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport NOTED, STRING_BYTES_MAX
+from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport NOTED, STRING_BYTES_MAX
 from node.engine.request cimport BULK_FRAME_BYTES, prefetch_records
-from node.engine.table cimport hash_of
+from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
 from node.resp.request cimport COMPLETE, Parser, parse
 

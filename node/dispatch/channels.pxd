@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t
 from node.client.client cimport Client
 from node.client.table cimport ClientTable
 from node.dispatch.patterns cimport Patterns
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 cdef enum Kind:
     CHANNEL

@@ -12,8 +12,8 @@ cimport cython
 
 from node.client.modes cimport Subscriptions
 from node.dispatch.call cimport append_bulk, append_length
-from node.engine.buffer cimport append, clear, close
-from node.engine.crc16 cimport slot_of
+from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.crc16 cimport slot_of
 
 cdef tuple _SUBSCRIBED = (b"subscribe", b"psubscribe", b"ssubscribe")  # by Kind
 cdef tuple _UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")

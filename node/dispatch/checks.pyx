@@ -16,11 +16,11 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
-from node.engine.memory cimport counted_bytes
-from node.engine.records cimport TIMED, expiry_of
+from node.engine.core.memory cimport counted_bytes
+from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.request cimport Located
 from node.engine.rights cimport Patterns
-from node.engine.table cimport record_at
+from node.engine.core.table cimport record_at
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB, READONLY, STALE,
     WRITE,

@@ -20,7 +20,7 @@ from node.dispatch.blocking cimport Entry
 from node.dispatch.call cimport Serve
 from node.dispatch.checks cimport ADMITTED, POSTPONED, REJECTED
 from node.engine.keyspace.database cimport Policy
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.registry.command cimport BLOCKING, CLIENT, EXEC, GET, READONLY, SELECT, WRITE
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 

@@ -19,14 +19,14 @@ from libc.string cimport strcmp
 from node.dispatch.call cimport append_bulk
 from node.dispatch.key_filter cimport may_have
 from node.dispatch.propagation cimport TO_ALL
-from node.engine.buffer cimport Buffer, append
-from node.engine.crc16 cimport slot_of
-from node.engine.disposal cimport EVICTED, may_wait
+from node.engine.core.buffer cimport Buffer, append
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.disposal cimport EVICTED, may_wait
 from node.engine.keyspace.changes cimport Removal, next_removal
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.records cimport note_of
+from node.engine.core.records cimport note_of
 from node.engine.request cimport NOT_REWRITTEN, Located
-from node.engine.table cimport hash_of, note_at, record_at
+from node.engine.core.table cimport hash_of, note_at, record_at
 from node.registry.command cimport MAY_REPLICATE, WRITE
 
 from node.engine.events import EventClass

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from node.engine.table cimport hash_of
+from node.engine.core.table cimport hash_of
 
 cdef enum:
     FILTER_SIZE = 2048

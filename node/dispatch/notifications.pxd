@@ -1,7 +1,7 @@
 """See notifications.pyx."""
 
 from node.dispatch.channels cimport Channels
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 
 

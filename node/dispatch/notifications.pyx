@@ -21,8 +21,8 @@ cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memset, strlen
 
-from node.engine.buffer cimport append, clear, close, reserve
-from node.engine.numbers cimport write_integer
+from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.numbers cimport write_integer
 
 from node.config import special
 from node.config.table import NOTIFY_KEYSPACE_EVENTS

@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint64_t
 from node.base.clock cimport now_ns
 from node.base.counters cimport Counters
 from node.dispatch.call cimport Call
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.observe.key_costs cimport KeyCosts
 
 

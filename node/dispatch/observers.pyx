@@ -17,8 +17,8 @@ from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
 from node.dispatch.blocking cimport Waiter
-from node.engine.buffer cimport append, clear, close, reserve
-from node.engine.numbers cimport write_integer
+from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.numbers cimport write_integer
 from node.registry.command cimport ADMIN
 
 from functools import partial

@@ -10,7 +10,7 @@ The remaining patterns (`*a*`) are always tested.
 
 cimport cython
 
-from node.engine.glob cimport matches
+from node.engine.core.glob cimport matches
 
 import re
 

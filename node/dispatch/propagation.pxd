@@ -1,6 +1,6 @@
 """See propagation.pyx."""
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 
 cpdef enum:  # who gets a command; the values are those of redis.set_repl

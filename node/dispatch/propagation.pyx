@@ -15,7 +15,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.string cimport memcpy
 
 from node.dispatch.call cimport append_bulk, append_length
-from node.engine.buffer cimport append, clear, close as close_buffer
+from node.engine.core.buffer cimport append, clear, close as close_buffer
 
 cdef enum:
     DRAIN_BYTES = 65536

@@ -15,7 +15,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
 from node.dispatch.channels import Channels
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.observe.info import Of, Size, Sources
 
 TURN_MESSAGES = 10_000

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint64_t
 
-from node.engine.table cimport Table
+from node.engine.core.table cimport Table
 
 
 cdef class TrackedKeys:

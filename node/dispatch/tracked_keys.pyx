@@ -9,8 +9,8 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy, memmove, memset
 
-from node.engine.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, value_bytes, value_of
-from node.engine.table cimport (
+from node.engine.core.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, value_bytes, value_of
+from node.engine.core.table cimport (
     close_table, find, following, hash_of, insert, open_table, random_record, record_at, replace, take as take_record,
 )
 

@@ -41,7 +41,7 @@ from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.invalidation import Invalidation
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.observe.info import Of, Size, Sources
 
 _FORGET_KEYS = 128  # per batch, when many must be dropped

@@ -19,10 +19,10 @@ from libc.stdint cimport uint64_t
 from libc.string cimport strcmp, strncmp
 
 from node.dispatch.key_filter cimport count_key
-from node.engine.crc16 cimport slot_of
+from node.engine.core.crc16 cimport slot_of
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.records cimport TIMED, expiry_of
-from node.engine.table cimport hash_of, record_at
+from node.engine.core.records cimport TIMED, expiry_of
+from node.engine.core.table cimport hash_of, record_at
 
 
 @cython.auto_pickle(False)

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The arguments of LMPOP, ZMPOP and their blocking variants: the keys, the end to pop from, and the count."""
 
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 
 
 cdef bint read_wanted(Request request, int numkeys_at, const char* start, const char* end, Wanted* wanted) noexcept nogil:

@@ -3,13 +3,13 @@
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.slots cimport Slots
-from node.engine.numbers cimport write_integer
+from node.engine.core.numbers cimport write_integer
 from node.engine.rights cimport Rights
-from node.engine.table cimport Table
+from node.engine.core.table cimport Table
 
 
 cdef enum:

@@ -21,16 +21,16 @@ from libc.string cimport memcpy, memmove, memset, strcmp, strlen
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 from node.engine.keyspace.partition cimport Table as Partition
-from node.engine.buffer cimport append, clear, close, reserve as reserve_in
-from node.engine.crc16 cimport slot_of
-from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
-from node.engine.memory cimport allocate, free, prefetch, resized
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport NOTED, TIMED, expiry_of, free_record, new_record, timed_record
-from node.engine.table cimport (
+from node.engine.core.buffer cimport append, clear, close, reserve as reserve_in
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
+from node.engine.core.memory cimport allocate, free, prefetch, resized
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport NOTED, TIMED, expiry_of, free_record, new_record, timed_record
+from node.engine.core.table cimport (
     Bucket, bucket_of, find as find_entry, hash_of, insert, place_of, prefetch_entry, put_back, record_at, store_at, take,
 )
-from node.engine.values cimport type_name
+from node.engine.core.values cimport type_name
 
 from node.base.free_memory import can_allocate
 

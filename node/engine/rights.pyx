@@ -10,7 +10,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.dict cimport PyDict_GetItem
 from cpython.object cimport PyObject
 
-from node.engine.glob cimport matches
+from node.engine.core.glob cimport matches
 
 
 cdef class Patterns:

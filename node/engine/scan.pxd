@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.request cimport Request
-from node.engine.table cimport Table
+from node.engine.core.table cimport Table
 
 
 cdef struct Scan:  # the parsed arguments

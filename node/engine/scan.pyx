@@ -10,12 +10,12 @@ the merged bucket. So every entry that is present for the whole scan is returned
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.glob cimport matches
-from node.engine.memory cimport resized
-from node.engine.numbers cimport parse_integer
+from node.engine.core.glob cimport matches
+from node.engine.core.memory cimport resized
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport MISSING, FAILED
-from node.engine.table cimport TAG_SHIFT, Bucket, place_of, record_at
-from node.engine.values cimport is_type_name
+from node.engine.core.table cimport TAG_SHIFT, Bucket, place_of, record_at
+from node.engine.core.values cimport is_type_name
 
 cdef enum:
     SLOTS = 16384

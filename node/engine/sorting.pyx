@@ -18,10 +18,10 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memchr, memcmp, memset
 
-from node.engine.buffer cimport Buffer, append, close, reserve
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport engine_handler
-from node.engine.crc16 cimport slot_of
-from node.engine.doubles cimport parse_double
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.doubles cimport parse_double
 from node.engine.hashes.common cimport find_hash
 from node.engine.hashes.value cimport Field, find_field, is_hash, next_deadline
 from node.engine.lists.chunks cimport BigList, push_item
@@ -29,13 +29,13 @@ from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
     Cursor as ItemCursor, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
 )
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 from node.engine.request cimport FOUND, LARGE_BYTES, Key, Request
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as MemberCursor, Member, is_set, next_member, open_cursor as open_members, set_length, spell,
 )
 from node.engine.strings.value cimport Text, string_at
-from node.engine.values cimport release
+from node.engine.core.values cimport release
 from node.engine.zsets.value cimport (
     Cursor as ScoredCursor, Member as ScoredMember, is_zset, next_member as next_scored, open_cursor as open_scored, zset_length,
 )

@@ -25,8 +25,8 @@ from node.base.timers import next_second
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.engine.crc16 import key_slot
-from node.engine.disposal import UNLINKED
+from node.engine.core.crc16 import key_slot
+from node.engine.core.disposal import UNLINKED
 from node.engine.streams.object import Stream
 from node.key_migration.flight import KeysInFlight
 from node.key_migration.slicing import in_slices

@@ -19,7 +19,7 @@ from itertools import chain, islice
 from typing import Any
 
 from gossip.slots import SLOT_COUNT, SlotSet
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.engine.hashes.object import Hash, take_due
 from node.engine.keyspace.database import Keyspace
 from node.engine.keyspace.database import Policy as Policy
@@ -186,7 +186,7 @@ class Database(Keyspace):
         return value
 
     def free(self, key: bytes, slot: int, reason: int) -> bool:
-        """Like `remove`, but frees the value: see node.engine.disposal. False if the key was missing."""
+        """Like `remove`, but frees the value: see node.engine.core.disposal. False if the key was missing."""
         partition = self.slots[slot]
         was_timed = key in self.deadlines
         if partition is None or not partition.free(key, reason):

@@ -1,6 +1,6 @@
 """Lazy freeing of the keys of databases that were flushed with ASYNC or replaced.
 
-Like large values, they are freed in the cron's time slices, slot by slot: see `node.engine.disposal`.
+Like large values, they are freed in the cron's time slices, slot by slot: see `node.engine.core.disposal`.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Sized
 
-from node.engine import disposal as engine
+from node.engine.core import disposal as engine
 
 
 class Disposal:

@@ -8,17 +8,17 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 from libc.string cimport memcpy, strlen
 
-from node.engine.buffer cimport Buffer, append, clear, reserve
-from node.engine.doubles cimport DOUBLE_BYTES_MAX, write_double
+from node.engine.core.buffer cimport Buffer, append, clear, reserve
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.hashes cimport value as hashes
 from node.engine.lists cimport value as lists
 from node.engine.lists.runs cimport Item
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.sets cimport value as sets
 from node.engine.strings.value cimport Text, string_at
 from node.engine.keyspace.partition cimport Table
-from node.engine.table cimport following
+from node.engine.core.table cimport following
 from node.engine.zsets cimport value as zsets
 
 cdef enum:

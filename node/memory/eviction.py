@@ -37,8 +37,8 @@ from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.propagation import PropagationLog
+from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.victims import Victims
-from node.engine.memory import counted_bytes
 from node.keyspace.database import Database
 from node.keyspace.disposal import Disposal
 from node.observe.access import Accesses

@@ -10,12 +10,12 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.keyspace.partition cimport Table
-from node.engine.memory cimport prefetch
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport INTEGER, KIND, integer_of, key_bytes, key_of, value_bytes
-from node.engine.table cimport Bucket, hash_of, record_at
-from node.engine.table cimport Table as Records
-from node.engine.values cimport Type, type_name, type_of
+from node.engine.core.memory cimport prefetch
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport INTEGER, KIND, integer_of, key_bytes, key_of, value_bytes
+from node.engine.core.table cimport Bucket, hash_of, record_at
+from node.engine.core.table cimport Table as Records
+from node.engine.core.values cimport Type, type_name, type_of
 
 cdef enum:
     TYPES_MAX = 32

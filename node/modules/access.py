@@ -13,7 +13,7 @@ from typing import Any
 
 from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
 from node.modules.values import BY_TYPE_NAME, Hash

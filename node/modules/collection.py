@@ -23,7 +23,7 @@ from typing import Any, ClassVar, Self
 import hiredis
 
 from node.client.client import Client
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy, Value
 from node.modules.writes import WRITES

@@ -16,7 +16,7 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.modules.access import ModuleCall
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command

@@ -21,8 +21,8 @@ from posix.unistd cimport close
 
 from node.client.client cimport READABLE, WRITABLE
 from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, gather_output, move_output
-from node.engine.buffer cimport Buffer, append, close as close_buffer
-from node.engine.memory cimport resized
+from node.engine.core.buffer cimport Buffer, append, close as close_buffer
+from node.engine.core.memory cimport resized
 from node.net.system cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for, receive_bytes,
     send_corked, send_parts,

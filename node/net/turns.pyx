@@ -19,7 +19,7 @@ from libc.string cimport strerror
 from node.base.clock cimport Clock, now_ns, time_of_day, timespec
 from node.client.client cimport READABLE, WRITABLE
 from node.dispatch.dispatcher cimport Dispatcher
-from node.engine.memory cimport is_exhausted
+from node.engine.core.memory cimport is_exhausted
 from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, IoThreads, Note
 from node.net.system cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, poll_for
 

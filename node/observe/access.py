@@ -19,7 +19,7 @@ from functools import partial
 from node.base.clock import Clock
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
 from node.keyspace.database import Database
 

@@ -1,5 +1,5 @@
 """See info.pyx."""
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 cdef const Buffer* write_text(list sections) except NULL

@@ -15,8 +15,8 @@ from libc.math cimport llrint
 from libc.stdint cimport int64_t
 from libc.stdio cimport snprintf
 
-from node.engine.buffer cimport Buffer, append, clear, reserve
-from node.engine.numbers cimport write_integer
+from node.engine.core.buffer cimport Buffer, append, clear, reserve
+from node.engine.core.numbers cimport write_integer
 
 import sys
 

@@ -13,8 +13,8 @@ from cpython.dict cimport PyDict_GetItem
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 
-from node.engine.crc16 cimport slot_of
-from node.engine.random cimport below
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.random cimport below
 
 from heapq import nsmallest
 

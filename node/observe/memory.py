@@ -4,7 +4,7 @@ Eviction needs a figure that falls as soon as a key is removed. The resident set
 freed memory, so a server that evicted until its pages were returned would empty itself. `used_memory` is
 therefore what has been allocated and not freed, from three sources:
 
-- Records of keys: the engine's own allocator counts them (`node.engine.memory`).
+- Records of keys: the engine's own allocator counts them (`node.engine.core.memory`).
 - Larger blocks of the engine and of Python (`node.observe.python_heap`), from the C library: a running sum.
   The library's own statistics walk every free chunk, which takes milliseconds in a fragmented heap.
 - Python's objects of up to 512 bytes: its allocator reports totals only to a C stream, so we give it one in
@@ -26,7 +26,7 @@ from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import NamedTuple
 
-from node.engine import memory
+from node.engine.core import memory
 from node.observe.python_heap import count_python_heap
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""Adds Python's large objects to the running total of `node.engine.memory`.
+"""Adds Python's large objects to the running total of `node.engine.core.memory`.
 
 Python takes objects of more than 512 bytes from the C library: the backlog, buffers of clients, the tables of dicts. The functions
 here wrap that allocator. Freeing an object that is older than they are lowers the total too, so only its changes are meaningful.
@@ -7,7 +7,7 @@ here wrap that allocator. Freeing an object that is older than they are lowers t
 Source: https://docs.python.org/3/c-api/memory.html#customize-memory-allocators
 """
 
-from node.engine.memory cimport allocated_bytes, count_heap
+from node.engine.core.memory cimport allocated_bytes, count_heap
 
 
 cdef extern from "Python.h":

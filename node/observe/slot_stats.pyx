@@ -11,11 +11,11 @@ from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.keyspace.partition cimport Table
-from node.engine.buffer cimport Buffer, append, close, reserve
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport big_value, is_big, record_bytes
-from node.engine.table cimport Table as Records, following, table_bytes
+from node.engine.core.buffer cimport Buffer, append, close, reserve
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport big_value, is_big, record_bytes
+from node.engine.core.table cimport Table as Records, following, table_bytes
 
 cdef enum:
     DIGITS_MAX = 20

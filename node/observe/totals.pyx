@@ -7,8 +7,8 @@ from node.base.clock cimport time_of_day, timespec
 from node.engine.keyspace.field_expiry cimport Deadlines
 from node.engine.keyspace.key_expiry cimport KeyDeadlines, Sample
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.records cimport integer_of
-from node.engine.table cimport following
+from node.engine.core.records cimport integer_of
+from node.engine.core.table cimport following
 
 cdef enum:
     SAMPLES = 100

@@ -18,14 +18,14 @@ from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport Slots, table_at
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.use_clock cimport UseClock
-from node.engine.buffer cimport Buffer, close
-from node.engine.crc16 cimport slot_of
+from node.engine.core.buffer cimport Buffer, close
+from node.engine.core.crc16 cimport slot_of
 from node.engine.files.reading cimport Input, has, read_length, read_string, read_time
 from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.records cimport NOTED, new_record, write_note
-from node.engine.table cimport find, hash_of, insert
-from node.engine.values cimport Loaded
+from node.engine.core.records cimport NOTED, new_record, write_note
+from node.engine.core.table cimport find, hash_of, insert
+from node.engine.core.values cimport Loaded
 
 
 cdef struct Told:  # the metadata before a key's type

@@ -11,17 +11,17 @@ from libc.stdint cimport uint64_t
 from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.keyspace.partition cimport Table
-from node.engine.buffer cimport Buffer, append, clear, reserve
+from node.engine.core.buffer cimport Buffer, append, clear, reserve
 from node.engine.files.value cimport STRING_CODE, close_saving, save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
-from node.engine.memory cimport prefetch
-from node.engine.records cimport (
+from node.engine.core.memory cimport prefetch
+from node.engine.core.records cimport (
     KIND, PACKED, TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes,
 )
 from node.engine.strings.big cimport big_string, is_big_string
-from node.engine.table cimport Table as Records
-from node.engine.table cimport Bucket, record_at
-from node.engine.values cimport Saving
+from node.engine.core.table cimport Table as Records
+from node.engine.core.table cimport Bucket, record_at
+from node.engine.core.values cimport Saving
 
 
 cdef enum:

@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 
 
 cdef extern from *:

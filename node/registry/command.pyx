@@ -11,8 +11,8 @@ from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memset, strncasecmp
 
 from node.engine.command cimport EngineHandler
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
 
 from node.registry.keyspec import Index, KeyNum, Unknown
 from node.registry.spec import Flag

@@ -10,7 +10,7 @@ Source: https://redis.io/docs/management/replication/, "How Redis replication wo
 cimport cython
 from libc.string cimport memcpy
 
-from node.engine.memory cimport free, resized
+from node.engine.core.memory cimport free, resized
 
 
 @cython.auto_pickle(False)

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t
 
 from node.client.client cimport Client
 from node.dispatch.dispatcher cimport Dispatcher
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.database cimport Policy
 from node.replication.stream cimport Stream
 

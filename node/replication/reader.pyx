@@ -11,7 +11,7 @@ from libc.string cimport memmove
 
 from node.base.clock cimport now_ns
 from node.dispatch.call cimport Call
-from node.engine.buffer cimport append, clear, close, reserve
+from node.engine.core.buffer cimport append, clear, close, reserve
 from node.net.system cimport receive_bytes
 from node.resp.request cimport INCOMPLETE, INVALID
 

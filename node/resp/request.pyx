@@ -13,8 +13,8 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport INT32_MAX, INT64_MAX
 from libc.string cimport memchr, memmove
 
-from node.engine.buffer cimport Buffer, append, clear, close
-from node.engine.numbers cimport parse_integer
+from node.engine.core.buffer cimport Buffer, append, clear, close
+from node.engine.core.numbers cimport parse_integer
 
 from node.base.free_memory import can_allocate
 from node.base.tokens import split_words

@@ -9,7 +9,7 @@ from libc.stdint cimport int64_t
 
 from node.client.modes cimport NO_SLOT
 from node.dispatch.dispatcher cimport Dispatcher
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.registry.command cimport DENYOOM, MAY_REPLICATE, READONLY, STALE, WRITE
 from node.scripting.lua.bridge cimport NO_LIBRARY, Bridge, Job
 from node.scripting.runs cimport ALLOW_OOM, ALLOW_STALE, NO_WRITES, Run

@@ -6,7 +6,7 @@ from node.base.state cimport ServerState
 from node.client.client cimport Client
 from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.database cimport Keyspace
 from node.scripting.lua.bridge cimport Commands
 

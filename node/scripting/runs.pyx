@@ -16,8 +16,8 @@ from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, S
 from node.client.modes cimport NO_SLOT
 from node.dispatch.checks cimport REJECTED, SERVED
 from node.dispatch.propagation cimport TO_ALL
-from node.engine.buffer cimport close, reserve
-from node.engine.doubles cimport DOUBLE_BYTES_MAX
+from node.engine.core.buffer cimport close, reserve
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.registry.command cimport DENYOOM, MAY_REPLICATE, NOSCRIPT, STALE, WRITE, Command
 from node.scripting.lua.api cimport State, lua
 from node.scripting.lua.replies cimport argument_at

@@ -25,7 +25,7 @@ from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import EventClass
 from node.net.listen import Listener
 from node.net.loop import EventLoop, Source

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip.slots import SlotSet
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import Sink
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry

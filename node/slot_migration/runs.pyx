@@ -8,7 +8,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
 
 from node.engine.command cimport EngineHandler, rewritten_in, run_args
-from node.engine.crc16 cimport slot_of
+from node.engine.core.crc16 cimport slot_of
 from node.engine.request cimport NOT_REWRITTEN, Request
 from node.resp.request cimport parse_encoded
 

@@ -17,7 +17,7 @@ from node.base.state import ServerState
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.registry.command import Command
 from node.registry.spec import Flag
 

@@ -17,7 +17,7 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.client.client import Client
-from node.engine.crc16 import key_slot
+from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.registry.command import Command

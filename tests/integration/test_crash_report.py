@@ -22,7 +22,7 @@ ENDLESS = "redis.log(redis.LOG_WARNING, 'looping') while true do end"
 
 MODULE = '''
 import ctypes, os, resource, sys
-from node.engine import records
+from node.engine.core import records
 from node.modules.api import OK, command
 
 @command(b"OVERFLOW", arity=1, group="module", since="1.0.0")

@@ -17,7 +17,7 @@ import unhurried  # noqa: F401
 from node.app.node import Node
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, DIR, SAVE
-from node.engine import disposal
+from node.engine.core import disposal
 from node.resp.encode import RESP2, Encoder, command
 from peers import NOW_MS, Peer, assert_alike, cut
 from propagated import on_propagated

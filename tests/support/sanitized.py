@@ -80,7 +80,7 @@ class Sanitized:
         (self._folder / "sitecustomize.py").symlink_to(ROOT / "tests/support/instrumented/sitecustomize.py")
         variables = {**OPTIONS, "SHOAL_PLAIN_PYTHON": PYTHON}
         if allocator == "malloc":
-            variables["PYTHONMALLOC"] = "malloc"  # node/engine/memory.pyx follows it too
+            variables["PYTHONMALLOC"] = "malloc"  # node/engine/core/memory.pyx follows it too
         command = [program("setarch"), "--addr-no-randomize"]  # the sanitizers need fixed addresses
         command += ["env", "-u", "PYTHONMALLOC", f"LD_PRELOAD={libraries}"]
         command += [f"{name}={value}" for name, value in variables.items()]
@@ -128,7 +128,7 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
 def main(arguments: list[str]) -> int:
     """Fails if a test fails, or if a sanitizer reports anything, even in a process that no test misses."""
     _build("address", ())
-    self_test = [PYTHON, "-m", "pytest", "tests/node/engine/test_bounds.py"]
+    self_test = [PYTHON, "-m", "pytest", "tests/node/engine/core/test_bounds.py"]
     status = 0 if arguments else subprocess.run(self_test, cwd=ROOT, check=False).returncode
     with tempfile.TemporaryDirectory() as directory:
         for allocator, tests in RUNS.items():

@@ -16,8 +16,8 @@ from node.engine.arrays.common cimport is_decimal, is_kept_as_double, read_array
 from node.engine.arrays.value cimport Walk, next_element, open_walk
 from node.engine.command cimport engine_handler
 from node.engine.lists.runs cimport Item, read_text
-from node.engine.long_doubles cimport parse_long_double
-from node.engine.numbers cimport parse_integer
+from node.engine.core.long_doubles cimport parse_long_double
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport MISSING, FAILED, Key, Request
 
 from node.engine.arrays.commands import OF_ARRAYS, READS

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.lists.runs cimport Item, Run
-from node.engine.numbers cimport write_integer
+from node.engine.core.numbers cimport write_integer
 
 cdef enum:
     HEAD_BYTES = 6

@@ -12,8 +12,8 @@ it is not copied along with its neighbours. A small array is copied as a whole a
 """
 
 from node.engine.lists.runs cimport read_text, text_at, write_text
-from node.engine.memory cimport block_bytes, give_block, take_block
-from node.engine.numbers cimport parse_integer
+from node.engine.core.memory cimport block_bytes, give_block, take_block
+from node.engine.core.numbers cimport parse_integer
 
 
 cdef extern from *:

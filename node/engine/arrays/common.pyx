@@ -6,8 +6,8 @@ from libc.string cimport memcmp, memcpy
 
 from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, is_number, is_plain, number_of, read_cell
 from node.engine.arrays.value cimport SMALL_ARRAY, Walk, is_array, next_element, open_walk
-from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
-from node.engine.numbers cimport is_whole, parse_integer
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
+from node.engine.core.numbers cimport is_whole, parse_integer
 from node.engine.request cimport MISSING, of_type
 from node.engine.streams.ids cimport write_unsigned
 

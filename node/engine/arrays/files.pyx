@@ -19,17 +19,17 @@ from node.engine.arrays.value cimport (
     NO_INDEX, SMALL_ARRAY, SMALL_CAPACITY, BigArray, Walk, array_count, array_cursor, array_type, new_array, next_element, open_walk,
     put_args, small_value,
 )
-from node.engine.buffer cimport Buffer, append, close
-from node.engine.doubles cimport DOUBLE_BYTES_MAX
+from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.files.reading cimport (
     Input, read_length, read_string, reply_error, skip_bytes, skip_strings,
 )
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 from node.engine.lists.runs cimport Item
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport VALUE
-from node.engine.values cimport Loaded, Saving, register_code, release
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport VALUE
+from node.engine.core.values cimport Loaded, Saving, register_code, release
 
 cdef enum:
     ARRAY = 28

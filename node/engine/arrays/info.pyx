@@ -17,9 +17,9 @@ from node.engine.arrays.value cimport (
     NO_INDEX, PAGE_BITS, BigArray, Slice, Walk, array_count, array_cursor, array_length, big_array, next_element, open_walk,
 )
 from node.engine.command cimport engine_handler
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 from node.engine.lists.runs cimport Item
-from node.engine.records cimport is_big
+from node.engine.core.records cimport is_big
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.streams.order cimport Place, entry_at, move_on, to_first
 

@@ -10,13 +10,13 @@ from node.engine.arrays.value cimport (
     NO_INDEX, SMALL_ARRAY, Walk, array_cursor, array_length, big_array, check_slices, is_array, next_element,
     open_walk, remove_elements, set_cursor, set_elements,
 )
-from node.engine.limits cimport Limits, limits_of
+from node.engine.core.limits cimport Limits, limits_of
 from node.engine.lists.runs cimport Item
-from node.engine.records cimport is_big, new_record
+from node.engine.core.records cimport is_big, new_record
 from node.engine.request cimport Key
-from node.engine.values cimport Held
+from node.engine.core.values cimport Held
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 cdef enum:
     STEP_ELEMENTS = 256

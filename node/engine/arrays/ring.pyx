@@ -19,7 +19,7 @@ from node.engine.arrays.value cimport (
 )
 from node.engine.command cimport engine_handler
 from node.engine.lists.runs cimport Item
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 
 from node.engine.arrays.commands import OF_ARRAYS, READS, UPDATES

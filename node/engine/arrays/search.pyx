@@ -10,12 +10,12 @@ from libc.string cimport memcmp, memset, strlen
 from node.engine.arrays.cells cimport DIGITS_MAX, read_cell
 from node.engine.arrays.common cimport read_array, read_index, read_limit, reply_element, reply_index
 from node.engine.arrays.value cimport NO_INDEX, Walk, array_length, next_element, open_walk
-from node.engine.buffer cimport Buffer, append, clear, close, reserve
+from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.command cimport engine_handler
-from node.engine.glob cimport matches
+from node.engine.core.glob cimport matches
 from node.engine.lists.runs cimport Item
-from node.engine.memory cimport allocate, free
-from node.engine.regex cimport REGEX_BYTES_MAX, Regex, close_regex, open_regex, regex_finds
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.regex cimport REGEX_BYTES_MAX, Regex, close_regex, open_regex, regex_finds
 from node.engine.request cimport FAILED, Key, Request
 
 from node.engine.arrays.commands import OF_ARRAYS, READS

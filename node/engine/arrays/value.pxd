@@ -4,13 +4,13 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.arrays.cells cimport Cells, Words, cells_at, position_at
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 from node.engine.lists.runs cimport Item, read_before, read_text
-from node.engine.records cimport KIND, OTHER, TYPE, big_value, is_big, value_bytes, value_of
+from node.engine.core.records cimport KIND, OTHER, TYPE, big_value, is_big, value_bytes, value_of
 from node.engine.request cimport Key
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.order cimport Order
-from node.engine.values cimport Type, Value
+from node.engine.core.values cimport Type, Value
 
 cdef enum:
     SMALL_ARRAY = OTHER  # kind and type of a record that holds a small array

@@ -21,15 +21,15 @@ from node.engine.arrays.cells cimport (
     cells_before, copy_far, end_cells, far_bytes, free_far, overwrite_cell, read_cell, read_nth, splice_cells,
 )
 from node.engine.lists.runs cimport text_at
-from node.engine.bounds cimport bounded
-from node.engine.memory cimport allocate, block_bytes, free, give_block, take_block
-from node.engine.records cimport VALUE, changed_record
+from node.engine.core.bounds cimport bounded
+from node.engine.core.memory cimport allocate, block_bytes, free, give_block, take_block
+from node.engine.core.records cimport VALUE, changed_record
 from node.engine.streams.order cimport (
     Place, add_to, close_order, copy_order, entry_at, last_entry, look_up, move_back, move_on, open_order, order_bytes, seek,
     take_from, to_first,
 )
-from node.engine.table cimport replace
-from node.engine.values cimport register_type, release
+from node.engine.core.table cimport replace
+from node.engine.core.values cimport register_type, release
 
 cdef enum:
     PAGE_POSITIONS = 1 << PAGE_BITS

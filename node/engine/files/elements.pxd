@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from node.engine.files.listpacks cimport Text, next_entry
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.files.reading cimport Input, read_string, reply_error
 
 cdef enum:

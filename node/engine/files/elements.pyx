@@ -19,12 +19,12 @@ from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport HEADER_BYTES, is_listpack
-from node.engine.buffer cimport reserve
+from node.engine.core.buffer cimport reserve
 from node.engine.files.reading cimport (
     big_endian, has, read_length, reject_empty, signed_at, skip_bytes, skip_strings, unsigned_at,
 )
-from node.engine.numbers cimport write_integer
-from node.engine.table cimport hash_of
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.table cimport hash_of
 
 cdef enum:
     PACK_END = 0xFF

@@ -6,9 +6,9 @@ entries are prefetched.
 
 from libc.stdint cimport uint64_t
 
-from node.engine.memory cimport prefetch
-from node.engine.records cimport free_record, key_bytes, key_of
-from node.engine.table cimport Bucket, Table, bucket_of, find, hash_of, insert, place_of
+from node.engine.core.memory cimport prefetch
+from node.engine.core.records cimport free_record, key_bytes, key_of
+from node.engine.core.table cimport Bucket, Table, bucket_of, find, hash_of, insert, place_of
 
 cdef enum:
     WAITING = 16

@@ -7,7 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "../processor.h"
+#include "../core/processor.h"
 
 #define SHOAL_FOLDED_BYTES 64
 

@@ -3,8 +3,8 @@
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.buffer cimport Buffer
-from node.engine.numbers cimport parse_integer
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.numbers cimport parse_integer
 
 cdef enum:
     HEADER_BYTES = 6

@@ -11,9 +11,9 @@ Source: https://github.com/antirez/listpack/blob/master/listpack.md
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.buffer cimport reserve
+from node.engine.core.buffer cimport reserve
 from node.engine.files.reading cimport unsigned_at
-from node.engine.numbers cimport parse_integer, write_integer
+from node.engine.core.numbers cimport parse_integer, write_integer
 
 cdef enum:
     COUNT_UNKNOWN = 0xFFFF

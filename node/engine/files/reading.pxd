@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.files.listpacks cimport Text
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 cdef enum:
     TIME_BYTES = 8

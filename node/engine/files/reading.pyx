@@ -7,8 +7,8 @@ in `wrong`. No length is trusted until its bytes have arrived.
 
 from node.engine.files.lzf cimport EXPANSION_MAX, unpack
 from node.engine.files.codes cimport INT8, INT32, LENGTH_32, LENGTH_64, LZF
-from node.engine.buffer cimport reserve
-from node.engine.numbers cimport write_integer
+from node.engine.core.buffer cimport reserve
+from node.engine.core.numbers cimport write_integer
 
 from node.base.free_memory import can_allocate
 

@@ -2,10 +2,10 @@
 
 from libc.stdint cimport uint64_t
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.files.reading cimport Input
-from node.engine.limits cimport Limits
-from node.engine.values cimport Loaded, Saving
+from node.engine.core.limits cimport Limits
+from node.engine.core.values cimport Loaded, Saving
 
 cdef enum:
     STRING_CODE = 0

@@ -9,17 +9,17 @@ from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.files.crc64 cimport sum_of
 from node.engine.files.listpacks cimport Text, put_bytes
-from node.engine.buffer cimport Buffer, append, clear, close, reserve
+from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.files.reading cimport EMPTY, read_string
 from node.engine.files.writing cimport write_integer_string, write_string
-from node.engine.limits cimport limits_of
-from node.engine.memory cimport free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport (
+from node.engine.core.limits cimport limits_of
+from node.engine.core.memory cimport free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport (
     INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, integer_of, new_record, value_bytes, value_of,
 )
 from node.engine.strings.big cimport big_string, is_big_string, new_string
-from node.engine.values cimport FOR_VALKEY, VALKEYS, VALKEYS_FIRST, Held, Value, loader_of, release, taken, type_of
+from node.engine.core.values cimport FOR_VALKEY, VALKEYS, VALKEYS_FIRST, Held, Value, loader_of, release, taken, type_of
 
 cdef enum:
     UNKNOWN = 255

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 
 cdef void write_length(Buffer* out, uint64_t length) noexcept nogil

@@ -7,8 +7,8 @@ from libc.string cimport memmove
 from node.engine.files.listpacks cimport put_bytes
 from node.engine.files.lzf cimport MIN_LENGTH, pack
 from node.engine.files.codes cimport INT8, INT16, INT32, LENGTH_32, LENGTH_64, LZF
-from node.engine.buffer cimport append, reserve
-from node.engine.numbers cimport parse_integer, write_integer
+from node.engine.core.buffer cimport append, reserve
+from node.engine.core.numbers cimport parse_integer, write_integer
 
 cdef enum:
     LENGTH_BYTES_MAX = 9

@@ -10,21 +10,21 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 from libc.string cimport memcpy, memset
 
 from node.engine.command cimport engine_handler
-from node.engine.counts cimport signed_count
+from node.engine.core.counts cimport signed_count
 from node.engine.hashes.common cimport create_hash, drop_if_empty, find_hash, note_expiries, read_hash, rewrite_expiry
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, big_hash, due_count, find_field, find_name, hash_length, make_big,
     next_deadline, next_field, open_cursor, remove_field, set_field,
 )
-from node.engine.items cimport item_bytes, write_item
-from node.engine.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.random cimport below
-from node.engine.records cimport TIMED, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of
+from node.engine.core.items cimport item_bytes, write_item
+from node.engine.core.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.random cimport below
+from node.engine.core.records cimport TIMED, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
-from node.engine.table cimport Table, random_record
+from node.engine.core.table cimport Table, random_record
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import (

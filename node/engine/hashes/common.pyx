@@ -16,8 +16,8 @@ from libc.stdint cimport int64_t
 
 from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
 from node.engine.hashes.value cimport COUNT_BYTES, SMALL_HASH, BigHash, hash_length, is_hash, new_hash
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport VALUE
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport VALUE
 from node.engine.request cimport FOUND, MISSING, of_type
 
 cdef enum:

@@ -19,8 +19,8 @@ from node.engine.hashes.common cimport (
     create_hash, drop_if_empty, find_hash, note_expiries, read_hash, rewrite_expiry,
 )
 from node.engine.hashes.value cimport Field, find_field, next_deadline, remove_field, set_field, set_field_expiry
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer, write_integer
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.request cimport MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import key as key_at

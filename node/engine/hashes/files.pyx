@@ -14,7 +14,7 @@ from libc.stdlib cimport qsort
 from libc.string cimport memcpy
 
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
-from node.engine.buffer cimport Buffer, append, reserve
+from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
@@ -25,13 +25,13 @@ from node.engine.hashes.value cimport (
     COUNT_BYTES, HAS_DEADLINES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_deadline, next_field,
     open_cursor, order_expiries,
 )
-from node.engine.items cimport item_bytes, write_item
-from node.engine.limits cimport Limits
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport STRING, VALUE, is_big, new_record
-from node.engine.table cimport expect_keys
-from node.engine.values cimport FOR_ALL, FOR_VALKEY, STEP_ELEMENTS, VALKEYS, Loaded, Saving, register_code
+from node.engine.core.items cimport item_bytes, write_item
+from node.engine.core.limits cimport Limits
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport STRING, VALUE, is_big, new_record
+from node.engine.core.table cimport expect_keys
+from node.engine.core.values cimport FOR_ALL, FOR_VALKEY, STEP_ELEMENTS, VALKEYS, Loaded, Saving, register_code
 
 cdef enum:
     HASH = 4

@@ -10,13 +10,13 @@ from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
     next_deadline, next_due, next_field, open_cursor, remove_field, set_field, set_field_expiry,
 )
-from node.engine.limits cimport Limits, limits_of
-from node.engine.records cimport is_big, new_record
+from node.engine.core.limits cimport Limits, limits_of
+from node.engine.core.records cimport is_big, new_record
 from node.engine.request cimport Key
-from node.engine.table cimport find, hash_of, record_at
-from node.engine.values cimport Held
+from node.engine.core.table cimport find, hash_of, record_at
+from node.engine.core.values cimport Held
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 
 cdef enum:

@@ -3,15 +3,15 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
-from node.engine.items cimport LONG_ITEM, read_item, skip_item
-from node.engine.limits cimport Limits
-from node.engine.records cimport (
+from node.engine.core.items cimport LONG_ITEM, read_item, skip_item
+from node.engine.core.limits cimport Limits
+from node.engine.core.records cimport (
     KIND, PACKED, TIMED, TYPE, big_value, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of,
 )
 from node.engine.request cimport Key
-from node.engine.table cimport Table, following
-from node.engine.values cimport Type, Value
-from node.engine.ranking cimport Ranking, entries_of
+from node.engine.core.table cimport Table, following
+from node.engine.core.values cimport Type, Value
+from node.engine.core.ranking cimport Ranking, entries_of
 
 cdef enum:
     SMALL_HASH = PACKED | 64  # kind and type bits of a record with a small hash

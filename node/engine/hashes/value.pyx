@@ -20,17 +20,17 @@ Source: the pages of the hash commands; t_hash.c of Redis 7.2 for when encodings
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.items cimport item_bytes, read_item, skip_item, write_item
-from node.engine.memory cimport allocate, free
-from node.engine.records cimport (
+from node.engine.core.items cimport item_bytes, read_item, skip_item, write_item
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport (
     STRING, VALUE, changed_record, free_record, new_record, stretched_record, timed_record,
 )
-from node.engine.table cimport (
+from node.engine.core.table cimport (
     close_some, find, hash_of, insert, open_table, put_back, record_at, records_bytes, replace, store_at, table_bytes,
     take,
 )
-from node.engine.values cimport register_type
-from node.engine.ranking cimport (
+from node.engine.core.values cimport register_type
+from node.engine.core.ranking cimport (
     Entry, add_entry, close_chunks, fill, rank_of, ranking_bytes, sort_entries, take_entry,
 )
 

@@ -9,11 +9,11 @@ from libc.string cimport memcmp, strlen
 
 from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING
 from node.engine.command cimport engine_handler
-from node.engine.disposal cimport DELETED, UNLINKED, because
+from node.engine.core.disposal cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of
-from node.engine.records cimport note_of
+from node.engine.core.records cimport note_of
 from node.engine.request cimport FAILED, Key, Request
-from node.engine.values cimport big_bytes, type_name
+from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, compiled

@@ -6,11 +6,11 @@ Source: https://redis.io/commands/dump/
 
 from libc.string cimport memset
 
-from node.engine.buffer cimport reserve
+from node.engine.core.buffer cimport reserve
 from node.engine.command cimport engine_handler
 from node.engine.files.value cimport append_footer, close_saving, save_value
 from node.engine.request cimport Key, Request
-from node.engine.values cimport Saving, big_bytes
+from node.engine.core.values cimport Saving, big_bytes
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, READONLY, RO, compiled

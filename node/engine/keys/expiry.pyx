@@ -9,10 +9,10 @@ Source: the pages of these commands; expire.c of Redis 7.2 for the order of chec
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.disposal cimport EXPIRED
+from node.engine.core.disposal cimport EXPIRED
 from node.engine.keys.removal cimport rewrite_lazy_removal
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport TIMED, expiry_of
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.request cimport Key, Request
 
 from node.registry.keyspec import key as key_at

@@ -17,9 +17,9 @@ from libc.string cimport memset
 
 from node.engine.files.crc64 cimport sum_of
 from node.engine.keyspace.field_expiry cimport put_expiry
-from node.engine.buffer cimport Buffer, append, reserve
+from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.command cimport engine_handler
-from node.engine.disposal cimport REPLACED
+from node.engine.core.disposal cimport REPLACED
 from node.engine.files.reading cimport Input, unsigned_at
 from node.engine.files.value cimport (
     CODE_MAX, FOOTER_BYTES, PORTABLE_VERSION, STRING_CODE, Content, append_footer, close_loaded, close_saving, code_of,
@@ -29,13 +29,13 @@ from node.engine.hashes.common cimport rewrite_expiry
 from node.engine.hashes.value cimport Cursor, Field, next_field, open_cursor
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.keys.value cimport adopt
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport (
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport (
     INTEGER, KIND, STRING, STRING_BYTES_MAX, TYPE, VALUE, free_record, new_record, share_value, value_bytes, value_of,
 )
 from node.engine.request cimport Key, Request
 from node.engine.strings.big cimport new_string
-from node.engine.values cimport FOR_ALL, Held, Loaded, Saving, part_due_ms
+from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, part_due_ms
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, compiled

@@ -8,10 +8,10 @@ are not counted.
 from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.memory cimport allocated_bytes
-from node.engine.records cimport TIMED, big_value, is_big, record_bytes
+from node.engine.core.memory cimport allocated_bytes
+from node.engine.core.records cimport TIMED, big_value, is_big, record_bytes
 from node.engine.request cimport Key, Request
-from node.engine.table cimport Table, bucket_of
+from node.engine.core.table cimport Table, bucket_of
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import READONLY, RO, compiled

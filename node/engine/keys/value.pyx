@@ -4,11 +4,11 @@
 from libc.stdint cimport int64_t
 
 from node.engine.keyspace.field_expiry cimport put_expiry
-from node.engine.records cimport (
+from node.engine.core.records cimport (
     EDITED, INTEGER, KIND, STRING, TIMED, TYPE, big_value, expiry_of, is_big, share_value, value_bytes, value_of,
 )
 from node.engine.strings.value cimport is_string
-from node.engine.values cimport Value, part_due_ms, type_of
+from node.engine.core.values cimport Value, part_due_ms, type_of
 
 
 cdef enum:

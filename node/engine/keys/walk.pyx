@@ -16,18 +16,18 @@ from libc.string cimport memchr, memcmp, memcpy, strlen
 from cpython.bytearray cimport PyByteArray_AS_STRING
 
 from node.engine.command cimport engine_handler
-from node.engine.crc16 cimport slot_of, tag_of
-from node.engine.glob cimport matches
-from node.engine.memory cimport free
-from node.engine.numbers cimport write_integer
-from node.engine.random cimport below, next_random
-from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
+from node.engine.core.crc16 cimport slot_of, tag_of
+from node.engine.core.glob cimport matches
+from node.engine.core.memory cimport free
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.random cimport below, next_random
+from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.request cimport Request
 from node.engine.scan cimport (
     Records, Scan, is_wanted, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor, scan_table,
 )
-from node.engine.table cimport hash_of, Table, following, hash_of, random_record
-from node.engine.values cimport type_name
+from node.engine.core.table cimport hash_of, Table, following, hash_of, random_record
+from node.engine.core.values cimport type_name
 
 from node.registry.keyspec import KeyFlag, key as key_at
 from node.registry.spec import FAST, READONLY, compiled

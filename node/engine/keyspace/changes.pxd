@@ -2,14 +2,14 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 
 cdef struct Removal:  # followed by the key, padded to a multiple of 8 bytes
     uint64_t hashed
     size_t size
     int db
-    int reason  # EXPIRED or EVICTED: see node.engine.disposal
+    int reason  # EXPIRED or EVICTED: see node.engine.core.disposal
 
 
 cdef class Changes:

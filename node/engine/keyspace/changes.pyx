@@ -8,7 +8,7 @@ in its request.
 cimport cython
 from libc.string cimport memcpy
 
-from node.engine.buffer cimport clear as clear_buffer, close, reserve
+from node.engine.core.buffer cimport clear as clear_buffer, close, reserve
 
 from node.engine.events import EventClass
 

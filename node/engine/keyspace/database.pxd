@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint64_t
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.slots cimport Slots
 from node.engine.keyspace.use_clock cimport UseClock
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 
 
 cdef class Policy:

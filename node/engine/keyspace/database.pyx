@@ -3,16 +3,16 @@
 
 from cpython.object cimport PyObject
 
-from node.engine.crc16 cimport slot_of
-from node.engine.disposal cimport EXPIRED, because
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.disposal cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
 from node.engine.keyspace.key_expiry cimport KeyDeadlines, drop_key_expiry
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport table_at
-from node.engine.limits cimport limits_of
-from node.engine.records cimport KIND, TIMED, VALUE, expiry_of, free_record, key_bytes, key_of
-from node.engine.table cimport find, hash_of, record_at, take
-from node.engine.values cimport part_due_ms
+from node.engine.core.limits cimport limits_of
+from node.engine.core.records cimport KIND, TIMED, VALUE, expiry_of, free_record, key_bytes, key_of
+from node.engine.core.table cimport find, hash_of, record_at, take
+from node.engine.core.values cimport part_due_ms
 
 import random
 

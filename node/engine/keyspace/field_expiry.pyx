@@ -13,9 +13,9 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
 from node.engine.keyspace.partition cimport Table
-from node.engine.memory cimport free, resized
-from node.engine.records cimport INTEGER, free_record, integer_of, key_bytes, key_of, new_record, value_of
-from node.engine.table cimport find, find_hashed, following, hash_of, insert, record_at, take
+from node.engine.core.memory cimport free, resized
+from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of, new_record, value_of
+from node.engine.core.table cimport find, find_hashed, following, hash_of, insert, record_at, take
 
 cdef enum:
     FIRST_CAPACITY = 8

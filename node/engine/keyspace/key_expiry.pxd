@@ -4,7 +4,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from node.engine.keyspace.slots cimport PAGE_SLOTS, PAGES, Slots
-from node.engine.table cimport Table
+from node.engine.core.table cimport Table
 
 
 cdef extern from *:

@@ -19,11 +19,11 @@ from libc.string cimport memset
 
 from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
 from node.engine.keyspace.partition cimport Table as Partition
-from node.engine.crc16 cimport slot_of
-from node.engine.memory cimport allocate, free, resized
-from node.engine.random cimport below as random_below
-from node.engine.records cimport TIMED, expiry_of, key_bytes, key_of
-from node.engine.table cimport Bucket, find, following, hash_of, place_of, record_at
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.random cimport below as random_below
+from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
+from node.engine.core.table cimport Bucket, find, following, hash_of, place_of, record_at
 
 cdef enum:
     HIGH_BITS = 11  # hash bits that select the position in a bucket

@@ -2,8 +2,8 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from node.engine.table cimport Bucket
-from node.engine.table cimport Table as Records
+from node.engine.core.table cimport Bucket
+from node.engine.core.table cimport Table as Records
 
 
 cdef class Table:

@@ -3,23 +3,23 @@
 
 Strings, floats, True and 64-bit integers are stored inline; a long string is a big value that the record references.
 
-The engine's collections appear as wrapper objects (node.engine.values).
+The engine's collections appear as wrapper objects (node.engine.core.values).
 """
 
 import sys
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from node.engine.disposal cimport because, let_go
-from node.engine.memory cimport allocate, free
-from node.engine.records cimport (
+from node.engine.core.disposal cimport because, let_go
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport (
     DOUBLE, INTEGER, KIND, NOTED, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record,
     is_big, key_bytes, key_of, note_of, record_bytes, share_value, timed_record,
     value_bytes, value_object, value_of,
 )
 from node.engine.strings.big cimport new_string
-from node.engine.values cimport Held, held, type_of
-from node.engine.table cimport (
+from node.engine.core.values cimport Held, held, type_of
+from node.engine.core.table cimport (
     TAG_SHIFT,
     Bucket, absorb, close_some, close_table, find, hash_of, note_at, open_table, put_back,
     record_at, store_at, table_bytes, take,
@@ -143,7 +143,7 @@ cdef class Table:
         return value
 
     def free(self, bytes key not None, int reason):
-        """Removes a key and frees its value, now or later: see node.engine.disposal. False when it is not there."""
+        """Removes a key and frees its value, now or later: see node.engine.core.disposal. False when it is not there."""
         cdef char* record = take(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         cdef int before
         if record == NULL:

@@ -11,8 +11,8 @@ from cpython.ref cimport Py_INCREF, Py_XDECREF
 from libc.string cimport memset
 
 from node.engine.keyspace.partition cimport Table
-from node.engine.memory cimport allocate, free
-from node.engine.table cimport Table as Records, table_bytes
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.table cimport Table as Records, table_bytes
 
 
 cdef PyObject* _nothing[PAGE_SLOTS]

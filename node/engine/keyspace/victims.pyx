@@ -23,15 +23,15 @@ from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memmove
 
-from node.engine.disposal cimport EVICTED
+from node.engine.core.disposal cimport EVICTED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.key_expiry cimport KeyDeadlines
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport PAGE_BITS, PAGE_SLOTS, SLOTS, table_at
-from node.engine.memory cimport free, prefetch, resized
-from node.engine.random cimport below, next_random
-from node.engine.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes
-from node.engine.table cimport Bucket, bucket_of, find_hashed, hash_of, record_at
+from node.engine.core.memory cimport free, prefetch, resized
+from node.engine.core.random cimport below, next_random
+from node.engine.core.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes
+from node.engine.core.table cimport Bucket, bucket_of, find_hashed, hash_of, record_at
 
 cdef enum:
     POOL_KEYS = 16

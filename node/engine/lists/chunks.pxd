@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from node.engine.lists.runs cimport Item, Run
-from node.engine.values cimport Value
+from node.engine.core.values cimport Value
 
 
 cdef struct Chunk:  # consecutive strings of a list

@@ -14,7 +14,7 @@ from libc.string cimport memcpy, memmove
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 
 
 cdef enum:

@@ -8,14 +8,14 @@ from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcmp
 
 from node.engine.command cimport engine_handler
-from node.engine.counts cimport signed_count
+from node.engine.core.counts cimport signed_count
 from node.engine.lists.common cimport create_list, drop_if_empty, find_list, read_list
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
     Cursor, SMALL_LIST, Span, drop_ends, index_span, insert_item, item_before, list_length, next_item, open_cursor,
     push_items, remove_items, set_item, shrink, write_new,
 )
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import key as key_at

@@ -8,18 +8,18 @@ from libc.stdint cimport int64_t, uint16_t, uint64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry
-from node.engine.buffer cimport reserve
+from node.engine.core.buffer cimport reserve
 from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_whole, next_element, open_elements
 from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, reply_error, reject_empty, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 from node.engine.lists.chunks cimport BigList, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, Run, read_text, write_text
 from node.engine.lists.value cimport (
     COUNT_BYTES, SMALL_BYTES_MAX, SMALL_LIST, big_list, finish_list, list_type, new_list, small_run,
 )
-from node.engine.records cimport is_big
-from node.engine.values cimport STEP_ELEMENTS, Loaded, Saving, register_code
+from node.engine.core.records cimport is_big
+from node.engine.core.values cimport STEP_ELEMENTS, Loaded, Saving, register_code
 
 cdef enum:
     LIST = 1

@@ -5,19 +5,19 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
-from node.engine.buffer cimport Buffer
-from node.engine.limits cimport Limits, limits_of
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.limits cimport Limits, limits_of
 from node.engine.lists.chunks cimport BigList, Chunk, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, text_at
 from node.engine.lists.value cimport (
     UNKNOWN, Cursor, big_list, finish_list, is_list, list_length, new_list, next_item, open_cursor, packed_bytes, push_items,
     small_run,
 )
-from node.engine.records cimport is_big
+from node.engine.core.records cimport is_big
 from node.engine.request cimport Key
-from node.engine.values cimport Held, made_of
+from node.engine.core.values cimport Held, made_of
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 
 cdef enum:

@@ -15,7 +15,7 @@ from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
     Cursor, drop_ends, item_before, list_length, next_item, open_cursor, push_items, shrink,
 )
-from node.engine.numbers cimport parse_integer, write_integer
+from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.popping cimport Wanted, read_wanted
 from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
 

@@ -3,13 +3,13 @@
 from libc.stdint cimport int64_t, uint16_t
 from libc.string cimport memcpy
 
-from node.engine.buffer cimport Buffer
-from node.engine.limits cimport Limits
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.limits cimport Limits
 from node.engine.lists.chunks cimport BigList, chunks_of, run_in
 from node.engine.lists.runs cimport Item, Run, read_before, read_text
-from node.engine.records cimport KIND, PACKED, TYPE, big_value, is_big, value_bytes, value_of
+from node.engine.core.records cimport KIND, PACKED, TYPE, big_value, is_big, value_bytes, value_of
 from node.engine.request cimport Key
-from node.engine.values cimport Type
+from node.engine.core.values cimport Type
 
 cdef enum:
     SMALL_LIST = PACKED  # kind and type bits of a record with a small list

@@ -27,17 +27,17 @@ from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport entry_bytes
-from node.engine.buffer cimport append, reserve
+from node.engine.core.buffer cimport append, reserve
 from node.engine.lists.chunks cimport (
     Place, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,
 )
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.memory cimport allocate, free
-from node.engine.records cimport VALUE, changed_record
-from node.engine.table cimport record_at, replace
-from node.engine.values cimport Value, register_type, release
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport VALUE, changed_record
+from node.engine.core.table cimport record_at, replace
+from node.engine.core.values cimport Value, register_type, release
 
 cdef enum:
     LISTPACK_BYTES = 7  # an empty listpack

@@ -13,12 +13,12 @@ from libc.stdlib cimport qsort
 from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
-from node.engine.index cimport Index, add_new, close_index, is_indexed, open_index
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport is_big
+from node.engine.core.index cimport Index, add_new, close_index, is_indexed, open_index
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport is_big
 from node.engine.request cimport FAILED, Key, Request
-from node.engine.values cimport big_bytes
+from node.engine.core.values cimport big_bytes
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, prefetch_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,

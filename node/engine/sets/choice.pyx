@@ -8,13 +8,13 @@ from libc.stdint cimport int64_t
 from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
-from node.engine.counts cimport signed_count
-from node.engine.index cimport Index, add_new, close_index, open_index
-from node.engine.items cimport read_item, skip_item
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.random cimport below
-from node.engine.records cimport is_big
+from node.engine.core.counts cimport signed_count
+from node.engine.core.index cimport Index, add_new, close_index, open_index
+from node.engine.core.items cimport read_item, skip_item
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.random cimport below
+from node.engine.core.records cimport is_big
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.sets.common cimport drop_if_empty, find_set, read_set, reply_all, reply_member, set_head
 from node.engine.sets.value cimport (

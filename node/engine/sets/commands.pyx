@@ -10,10 +10,10 @@ from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.command cimport engine_handler
-from node.engine.items cimport find_item, item_bytes, write_item
-from node.engine.memory cimport free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport VALUE, is_big, key_bytes, key_of
+from node.engine.core.items cimport find_item, item_bytes, write_item
+from node.engine.core.memory cimport free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport VALUE, is_big, key_bytes, key_of
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
 from node.engine.sets.common cimport drop_if_empty, find_set, member_at, read_set, reply_all, set_head
@@ -21,7 +21,7 @@ from node.engine.sets.value cimport (
     COUNT_BYTES, DIGITS_MAX, PACKED_SET, BigSet, Cursor, Member, add_member, prefetch_members, big_set, expect_members,
     has_member, ints_kind, new_set, next_member, open_cursor, remove_member, set_length, spell, width_for,
 )
-from node.engine.table cimport Table
+from node.engine.core.table cimport Table
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, READONLY, RO, RW, WRITE, compiled

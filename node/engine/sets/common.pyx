@@ -3,7 +3,7 @@
 
 from node.engine.request cimport of_type
 from node.engine.sets.value cimport Cursor, close_draft, finish_draft, is_set, next_member, open_cursor, set_length
-from node.engine.values cimport release
+from node.engine.core.values cimport release
 
 
 # Keys

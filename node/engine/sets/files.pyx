@@ -8,21 +8,21 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
 from node.engine.files.listpacks cimport Text, put_bytes
-from node.engine.buffer cimport append, reserve
+from node.engine.core.buffer cimport append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, reply_error, reject_empty, signed_at, unsigned_at
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.limits cimport Limits
-from node.engine.records cimport TRUE, VALUE, is_big, key_bytes, key_of, new_record, value_of
+from node.engine.core.limits cimport Limits
+from node.engine.core.records cimport TRUE, VALUE, is_big, key_bytes, key_of, new_record, value_of
 from node.engine.sets.value cimport (
     BigSet, Cursor, Draft, Member, big_set, close_draft, draft_member, finish_draft, has_ints, new_set, next_member, open_cursor,
     set_length, set_type, width_of,
 )
-from node.engine.table cimport expect_keys, following
-from node.engine.values cimport STEP_ELEMENTS, Loaded, Saving, register_code, release
+from node.engine.core.table cimport expect_keys, following
+from node.engine.core.values cimport STEP_ELEMENTS, Loaded, Saving, register_code, release
 
 cdef enum:
     SET = 2

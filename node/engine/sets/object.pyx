@@ -5,17 +5,17 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
-from node.engine.limits cimport Limits, limits_of
-from node.engine.records cimport is_big, key_bytes, key_of, new_record
+from node.engine.core.limits cimport Limits, limits_of
+from node.engine.core.records cimport is_big, key_bytes, key_of, new_record
 from node.engine.request cimport Key
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, add_member, big_set, close_draft, draft_member, finish_draft, has_ints, has_member,
     is_set, next_member, open_cursor, set_length, spell,
 )
-from node.engine.table cimport following
-from node.engine.values cimport Held
+from node.engine.core.table cimport following
+from node.engine.core.values cimport Held
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 
 cdef Member _member(bytes text):

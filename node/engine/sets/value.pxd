@@ -3,16 +3,16 @@
 from libc.stdint cimport int16_t, int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.buffer cimport Buffer
-from node.engine.items cimport read_item
-from node.engine.limits cimport Limits
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport (
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.items cimport read_item
+from node.engine.core.limits cimport Limits
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport (
     INTS, KIND, PACKED, TYPE, big_value, is_big, key_bytes, key_of, value_bytes, value_of,
 )
 from node.engine.request cimport Key
-from node.engine.table cimport Table, following
-from node.engine.values cimport Type, Value
+from node.engine.core.table cimport Table, following
+from node.engine.core.values cimport Type, Value
 
 cdef enum:
     PACKED_SET = PACKED | 128  # kind and type bits of a record with a small set of strings

@@ -17,20 +17,20 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcpy, memset
 
-from node.engine.buffer cimport clear, close, reserve
-from node.engine.items cimport find_item, item_bytes, read_item, skip_item, write_item
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.random cimport below
-from node.engine.records cimport (
+from node.engine.core.buffer cimport clear, close, reserve
+from node.engine.core.items cimport find_item, item_bytes, read_item, skip_item, write_item
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.random cimport below
+from node.engine.core.records cimport (
     TRUE, VALUE, changed_record, free_record, key_bytes, key_of, new_record, stretched_record, value_bytes,
     value_of,
 )
-from node.engine.table cimport (
+from node.engine.core.table cimport (
     prefetch_entry, bucket_of, close_some, find, following, hash_of, insert, open_table, place_of, prefetch, put_back,
     random_record, record_at, records_bytes, replace, table_bytes, take,
 )
-from node.engine.values cimport register_type
+from node.engine.core.values cimport register_type
 
 cdef enum:
     INTS_MAX = 1 << 30

@@ -11,7 +11,7 @@ then, its deliveries have no `turn` field and ages cost nothing.
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
 
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 from node.engine.streams.groups cimport Age, Aged, Ages
 from node.engine.streams.ids cimport StreamId, make_id
 from node.engine.streams.order cimport (

@@ -9,9 +9,9 @@ Source: the pages of these commands; t_stream.c of Redis 7.2 for the order of ch
 
 from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t, uint32_t
 
-from node.engine.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, NOT_REWRITTEN, FAILED, Key, Request
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.common cimport (

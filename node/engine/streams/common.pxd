@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.request cimport Key, Request
 from node.engine.streams.groups cimport Delivery, Group
 from node.engine.streams.ids cimport StreamId

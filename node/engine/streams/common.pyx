@@ -9,9 +9,9 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
 from node.engine.files.listpacks cimport Text
-from node.engine.buffer cimport append, close
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport VALUE
+from node.engine.core.buffer cimport append, close
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport VALUE
 from node.engine.request cimport of_type
 from node.engine.streams.elements cimport read_text
 from node.engine.streams.groups cimport acknowledge

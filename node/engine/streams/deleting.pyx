@@ -9,9 +9,9 @@ Source: the pages of these commands; the running redis-server 8.8 for the order 
 
 from libc.stdint cimport int64_t
 
-from node.engine.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, FAILED, Key, Request
 from node.engine.streams.common cimport drop_references, exact_id, find_stream, rewrite_ids
 from node.engine.streams.groups cimport Group, acknowledge, is_referred_to

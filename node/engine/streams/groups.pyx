@@ -16,7 +16,7 @@ Source: https://redis.io/docs/data-types/streams/, "Consumer groups"; t_stream.c
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 
-from node.engine.memory cimport free
+from node.engine.core.memory cimport free
 from node.engine.streams.ages cimport ages_bytes, close_ages, copy_ages, drop_age, put_age
 from node.engine.streams.ids cimport LAST_ID
 from node.engine.streams.names cimport Name, add_name, find_name, take_name

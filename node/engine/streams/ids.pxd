@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.numbers cimport write_integer
+from node.engine.core.numbers cimport write_integer
 
 
 cdef extern from *:

@@ -8,7 +8,7 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
 from node.engine.command cimport engine_handler
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 from node.engine.request cimport FOUND, Key, Request
 from node.engine.streams.common cimport read_stream, reply_entries, reply_entry, reply_id, reply_owner
 from node.engine.streams.groups cimport NEVER_MS, NOT_KNOWN, Consumer, Delivery, Group, lag_of

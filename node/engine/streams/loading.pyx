@@ -23,12 +23,12 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport HEADER_BYTES, Text, is_listpack, next_entry
-from node.engine.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport (
     Input, big_endian, has, read_length, read_string, reply_error, skip_bytes, skip_lengths, skip_strings,
 )
-from node.engine.limits cimport Limits
-from node.engine.memory cimport allocate, free
+from node.engine.core.limits cimport Limits
+from node.engine.core.memory cimport allocate, free
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.elements cimport read_number
 from node.engine.streams.groups cimport (
@@ -38,8 +38,8 @@ from node.engine.streams.ids cimport StreamId, make_id, ms_of, seq_of
 from node.engine.streams.order cimport Order, Place, add_to, entry_at, look_up, move_on, seek, take_from, to_first
 from node.engine.streams.producers cimport add_sent, new_producers
 from node.engine.streams.value cimport REMOVED, SAME_FIELDS, Node, Stream, find_first, last_entry_id, new_stream, set_counts
-from node.engine.records cimport VALUE
-from node.engine.values cimport Loaded, Type, Value, register_code, release
+from node.engine.core.records cimport VALUE
+from node.engine.core.values cimport Loaded, Type, Value, register_code, release
 
 cdef enum:
     STEP_BYTES = 64 * 1024

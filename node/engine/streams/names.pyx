@@ -4,7 +4,7 @@
 from libc.stdint cimport uint32_t
 from libc.string cimport memcmp, memcpy, memmove
 
-from node.engine.memory cimport allocate, resized
+from node.engine.core.memory cimport allocate, resized
 
 
 cdef uint32_t _position_of(const Names* names, const char* text, size_t size, bint* is_there) noexcept nogil:

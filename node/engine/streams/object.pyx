@@ -19,9 +19,9 @@ from node.engine.streams.value cimport (
     SAME_FIELDS, Cursor, Entry, Node, Stream as Value, find_entry, is_stream, last_entry_id, next_entry, open_cursor, removed_in,
     stream_of,
 )
-from node.engine.values cimport Held
+from node.engine.core.values cimport Held
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 
 StreamEntry = namedtuple("StreamEntry", ("id", "items"))

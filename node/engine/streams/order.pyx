@@ -9,7 +9,7 @@ small neighbours are merged.
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove
 
-from node.engine.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, free, resized
 
 cdef enum:
     CHUNK_ENTRIES = 256

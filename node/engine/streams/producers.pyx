@@ -14,7 +14,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 from node.engine.streams.ids cimport ms_of
 from node.engine.streams.names cimport add_name, find_name, take_name
 

@@ -16,9 +16,9 @@ Source: the pages of the two commands; https://redis.io/docs/data-types/streams/
 
 from libc.stdint cimport INT64_MAX, int64_t
 
-from node.engine.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
-from node.engine.numbers cimport parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.common cimport (

@@ -10,9 +10,9 @@ entries go to a consumer with an empty name, as Redis 8.8 shows them, and can be
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from node.engine.buffer cimport Buffer, reserve
+from node.engine.core.buffer cimport Buffer, reserve
 from node.engine.files.writing cimport write_length, write_string, write_time
-from node.engine.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group
 from node.engine.streams.ids cimport StreamId, ms_of, seq_of
 from node.engine.streams.loading cimport STREAM_2, STREAM_4, STREAM_5, version_of
@@ -20,7 +20,7 @@ from node.engine.streams.names cimport find_name
 from node.engine.streams.order cimport Order, Place, entry_at, id_of, move_on, to_first
 from node.engine.streams.producers cimport Producer, Producers, Sent
 from node.engine.streams.value cimport Node, Stream, stream_of, stream_type
-from node.engine.values cimport FOR_VALKEY, Saving
+from node.engine.core.values cimport FOR_VALKEY, Saving
 
 cdef enum:
     STEP_BYTES = 64 * 1024

@@ -13,7 +13,7 @@ Source: https://redis.io/commands/xtrim/; the running redis-server 8.8.
 
 from libc.stdint cimport INT64_MAX, int64_t
 
-from node.engine.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.streams.common cimport drop_references, exact_id, rewrite_id, rewrite_ids, rewrite_integer, rewrite_text
 from node.engine.streams.groups cimport delivered_to_all, next_pending
 from node.engine.streams.ids cimport LAST_ID

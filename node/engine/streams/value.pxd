@@ -2,13 +2,13 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from node.engine.limits cimport Limits
-from node.engine.records cimport big_value, is_big
+from node.engine.core.limits cimport Limits
+from node.engine.core.records cimport big_value, is_big
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.names cimport Names
 from node.engine.streams.order cimport Order, Place
 from node.engine.streams.producers cimport Producers
-from node.engine.values cimport Type, Value
+from node.engine.core.values cimport Type, Value
 
 cdef enum:
     REMOVED = 1  # flags of an entry

@@ -24,7 +24,7 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport FRAME_BYTES_MAX, LISTPACK_END, SHORT_MAX, put_bytes, write_number, write_text
-from node.engine.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, free, resized
 from node.engine.streams.elements cimport element_before, is_text, read_number, skip
 from node.engine.streams.groups cimport close_some_groups, copy_groups, groups_bytes
 from node.engine.streams.ids cimport LAST_ID, make_id, ms_of, seq_of

@@ -1,7 +1,7 @@
 """Long strings, stored outside their records: see big.pyx."""
 
-from node.engine.records cimport big_value, is_big
-from node.engine.values cimport Type, Value
+from node.engine.core.records cimport big_value, is_big
+from node.engine.core.values cimport Type, Value
 
 
 cdef enum:

@@ -4,7 +4,7 @@
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate, free, give_pages, resized
+from node.engine.core.memory cimport allocate, free, give_pages, resized
 
 cdef enum:
     FREED_BYTES = 1 << 20  # per step

@@ -11,9 +11,9 @@ from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.command cimport engine_handler
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport STRING, STRING_BYTES_MAX, VALUE
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport STRING, STRING_BYTES_MAX, VALUE
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.strings.big cimport BigString, new_string
 from node.engine.strings.bits cimport combine, count_bits, find_bit

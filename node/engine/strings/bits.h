@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "../processor.h"
+#include "../core/processor.h"
 
 enum {
     SHOAL_PIECES_AT_ONCE = 31,  /* of eight bits each: their sums fit into a byte */

@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint8_t, uint64_t
 from libc.string cimport memcpy, memset
 
 
-cdef extern from "../processor.h":
+cdef extern from "../core/processor.h":
     pass  # included by bits.h
 
 cdef extern from "bits.h" nogil:

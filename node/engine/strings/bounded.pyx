@@ -10,13 +10,13 @@ Source: the INCREX page; redis-server 8.8 for the order of checks and for propag
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.disposal cimport EXPIRED
+from node.engine.core.disposal cimport EXPIRED
 from node.engine.keys.removal cimport rewrite_lazy_removal
-from node.engine.long_doubles cimport (
+from node.engine.core.long_doubles cimport (
     LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double,
 )
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport TIMED
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport TIMED
 from node.engine.request cimport FOUND, FAILED, Key, Request
 from node.engine.strings.options cimport NONE, PERSIST, expiry_arg, read_expiry
 from node.engine.strings.value cimport Text, find_string, keep_bytes, keep_integer

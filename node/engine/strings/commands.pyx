@@ -11,11 +11,11 @@ Source: the pages of these commands; t_string.c of Redis 7.2 for the order of ch
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.disposal cimport EXPIRED
+from node.engine.core.disposal cimport EXPIRED
 from node.engine.keys.removal cimport rewrite_lazy_removal
-from node.engine.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport INTEGER, KIND, TIMED, expiry_of, integer_of
+from node.engine.core.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport INTEGER, KIND, TIMED, expiry_of, integer_of
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.strings.options cimport (
     EX, IFEQ, KEEPTTL, NONE, NX, PERSIST, PX, Options, comparison, is_met, read_expiry, read_options, reply_digest,

@@ -26,9 +26,9 @@ from libc.stdint cimport INT64_MIN, int64_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy, memmove, memset
 
-from node.engine.buffer cimport Buffer, append, close, reserve
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport engine_handler
-from node.engine.random cimport next_random
+from node.engine.core.random cimport next_random
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.strings.value cimport Text, edit_string, find_string, read_string
 
@@ -36,7 +36,7 @@ from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, ADMIN, DENYOOM, FAST, INSERT, MAY_REPLICATE, READONLY, RO, RW, WRITE, compiled
 
 
-cdef extern from "../processor.h":
+cdef extern from "../core/processor.h":
     pass  # included by registers.h
 
 cdef extern from "registers.h" nogil:

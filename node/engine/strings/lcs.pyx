@@ -16,7 +16,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
-from node.engine.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, free, resized
 from node.engine.request cimport Key, Request
 from node.engine.strings.value cimport Text, longest_string, string_at
 

@@ -11,8 +11,8 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcmp
 
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport INTEGER, KIND, STRING, STRING_BYTES_MAX, TIMED
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport INTEGER, KIND, STRING, STRING_BYTES_MAX, TIMED
 from node.engine.request cimport FAILED
 from node.engine.strings.value cimport keep_bytes, keep_integer, put_string
 

@@ -12,7 +12,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "../processor.h"
+#include "../core/processor.h"
 
 enum {
     SHOAL_REGISTERS = 16384,

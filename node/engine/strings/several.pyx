@@ -7,8 +7,8 @@ Source: the pages of these commands, and the running servers.
 from libc.stdint cimport INT32_MAX, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport TIMED, expiry_of
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.request cimport Change, Key, Request
 from node.engine.strings.options cimport (
     KEEPTTL, NONE, NX, Options, read_expiry, read_options, store_expiring, store_string,

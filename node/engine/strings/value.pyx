@@ -8,13 +8,13 @@ stored in the record; a longer string is a separate value (big.pyx).
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.numbers cimport parse_integer, write_integer
-from node.engine.records cimport (
+from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport (
     EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, changed_record, integer_of, stretched_record, value_bytes, value_of,
 )
 from node.engine.request cimport FOUND, MISSING, FAILED
 from node.engine.strings.big cimport SPARE_SHARE, big_string, is_big_string, new_string, resize_string
-from node.engine.table cimport put_back, replace
+from node.engine.core.table cimport put_back, replace
 
 
 cdef char[STRING_BYTES_MAX] _zeros

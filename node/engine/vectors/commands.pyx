@@ -10,9 +10,9 @@ Source: Redis 8's pages of these commands, and its replies.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport VALUE
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport VALUE
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.vectors.common cimport (
     Given, close_given, find_vector_set, fits, make_point, read_given, read_vector_set, reject_arity, reject_dimensions,

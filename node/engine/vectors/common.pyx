@@ -5,9 +5,9 @@ from libc.stdint cimport int64_t, uint32_t
 from libc.stdio cimport snprintf
 from libc.string cimport memcpy, strlen
 
-from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
+from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport of_type
 from node.engine.vectors.nodes cimport DIMENSIONS_MAX, form_bytes, give_form
 from node.engine.vectors.value cimport is_vector_set, reduce

@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "../processor.h"
+#include "../core/processor.h"
 
 typedef float shoal_eight __attribute__((vector_size(32)));  /* in as many registers as it takes */
 typedef shoal_eight shoal_unaligned_eight __attribute__((aligned(1), may_alias));

@@ -18,15 +18,15 @@ from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text
 from node.engine.files.codes cimport LENGTH_32
-from node.engine.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.files.reading cimport Input, big_endian, read_length, read_string, reply_error, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.limits cimport Limits
-from node.engine.memory cimport allocate, free
-from node.engine.random cimport next_random
-from node.engine.records cimport VALUE, key_bytes, key_of
-from node.engine.table cimport hash_of
-from node.engine.values cimport Loaded, Saving, Type, Value, register_code, release
+from node.engine.core.limits cimport Limits
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.random cimport next_random
+from node.engine.core.records cimport VALUE, key_bytes, key_of
+from node.engine.core.table cimport hash_of
+from node.engine.core.values cimport Loaded, Saving, Type, Value, register_code, release
 from node.engine.vectors.graph cimport make_mutual, move_node
 from node.engine.vectors.nodes cimport (
     BITS, DIMENSIONS_MAX, LEVEL_MAX, LINKS_MAX, Graph, Node, Point, attributes_of, links_in, new_node, node_at, peak_at,

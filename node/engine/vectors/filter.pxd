@@ -1,6 +1,6 @@
 """Filter expressions on attributes: see filter.pyx."""
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 from node.engine.vectors.json cimport Operand
 
 

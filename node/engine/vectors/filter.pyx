@@ -11,7 +11,7 @@ Source: Redis 8's page on filtered search; its replies to all kinds of expressio
 from libc.math cimport fmod, pow
 from libc.string cimport memchr, memcmp, strchr, strlen
 
-from node.engine.buffer cimport append, close, reserve
+from node.engine.core.buffer cimport append, close, reserve
 from node.engine.vectors.json cimport (
     ESCAPED, ITEMS, NOTHING, NUMBER, OPERANDS, TEXT, find_field, next_item, next_letter, read_number,
 )

@@ -15,9 +15,9 @@ World graphs, algorithms 1 and 4.
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate, free
-from node.engine.random cimport next_random
-from node.engine.records cimport value_of
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.random cimport next_random
+from node.engine.core.records cimport value_of
 from node.engine.vectors.nodes cimport (
     LEVEL_MAX, LINKS_MAX, Node, distance_to, free_last, links_in, new_node, node_at, own_slot, point_at,
 )

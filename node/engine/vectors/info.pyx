@@ -8,11 +8,11 @@ from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcmp, memset
 
 from node.engine.command cimport engine_handler
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.random cimport below
-from node.engine.ranking cimport Place, entry_in, locate, move_on, rank_of
-from node.engine.records cimport key_bytes, key_of
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.random cimport below
+from node.engine.core.ranking cimport Place, entry_in, locate, move_on, rank_of
+from node.engine.core.records cimport key_bytes, key_of
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.vectors.commands cimport form_name
 from node.engine.vectors.common cimport map_head, read_vector_set, reject_arity, reply_simple

@@ -19,11 +19,11 @@ from libc.math cimport fabsf, roundf, sqrtf
 from libc.stdint cimport int8_t, int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.bounds cimport bounded
-from node.engine.memory cimport allocate, block_bytes, free, give_block, resized, take_block
+from node.engine.core.bounds cimport bounded
+from node.engine.core.memory cimport allocate, block_bytes, free, give_block, resized, take_block
 
 
-cdef extern from "../processor.h":
+cdef extern from "../core/processor.h":
     pass  # which distances.h includes
 
 cdef extern from "distances.h" nogil:

@@ -4,13 +4,13 @@
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t
 
-from node.engine.ranking cimport Place, entry_in, move_on
-from node.engine.records cimport key_bytes, key_of
-from node.engine.values cimport Held
+from node.engine.core.ranking cimport Place, entry_in, move_on
+from node.engine.core.records cimport key_bytes, key_of
+from node.engine.core.values cimport Held
 from node.engine.vectors.nodes cimport Graph, attributes_of, links_in, node_at, vector_at
 from node.engine.vectors.value cimport VectorSet, find_member, node_of, position_of_member, vector_set
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 
 cdef class Vectors(Held):

@@ -15,7 +15,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport free, prefetch, resized
+from node.engine.core.memory cimport free, prefetch, resized
 from node.engine.vectors.nodes cimport LINKS_MAX, distance_to, links_in, node_at, slot_at
 
 cdef enum:

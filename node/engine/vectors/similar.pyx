@@ -16,12 +16,12 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memmove, memset, strlen
 
 from node.engine.command cimport engine_handler
-from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport key_bytes, key_of
+from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport allocate
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport key_bytes, key_of
 from node.engine.request cimport MISSING, FAILED, Key, Request
-from node.engine.values cimport held
+from node.engine.core.values cimport held
 from node.engine.vectors.common cimport Given, close_given, fits, make_point, read_given, read_vector_set
 from node.engine.vectors.filter cimport Filter, close_filter, is_met, read_filter
 from node.engine.vectors.nodes cimport Graph, Node, Point, attributes_of, node_at, restore

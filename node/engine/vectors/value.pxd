@@ -3,10 +3,10 @@
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.ranking cimport Ranking
-from node.engine.records cimport big_value, is_big, value_of
-from node.engine.table cimport Table
-from node.engine.values cimport Type, Value
+from node.engine.core.ranking cimport Ranking
+from node.engine.core.records cimport big_value, is_big, value_of
+from node.engine.core.table cimport Table
+from node.engine.core.values cimport Type, Value
 from node.engine.vectors.nodes cimport Graph, Node, Point, node_at
 
 cdef enum:

@@ -17,10 +17,10 @@ from libc.math cimport sqrtf
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.memory cimport allocate, free
-from node.engine.ranking cimport Entry, Place, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
-from node.engine.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes
-from node.engine.table cimport close_some, find, following, hash_of, insert, open_table, record_at, table_bytes, take
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.ranking cimport Entry, Place, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
+from node.engine.core.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes
+from node.engine.core.table cimport close_some, find, following, hash_of, insert, open_table, record_at, table_bytes, take
 from node.engine.vectors.graph cimport add_node, remove_node
 from node.engine.vectors.nodes cimport (
     Attributes, attributes_bytes, close_nodes, copy_graph, graph_bytes, open_graph, peak_at, put_attributes, vector_at,

@@ -11,17 +11,17 @@ from libc.stdlib cimport qsort
 from libc.string cimport memcpy
 
 from node.engine.command cimport engine_handler
-from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
+from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
 from node.engine.request cimport Key, Request
-from node.engine.values cimport big_bytes
+from node.engine.core.values cimport big_bytes
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as SetCursor, Member as SetMember, has_member, is_set, next_member as next_in_set,
     open_cursor as open_set, set_length, spell,
 )
-from node.engine.table cimport find, hash_of, insert, record_at
+from node.engine.core.table cimport find, hash_of, insert, record_at
 from node.engine.zsets.common cimport ALONE, WITH_SCORES, reply_span, store_zset
 from node.engine.zsets.effects cimport propagate_stored
 from node.engine.zsets.value cimport (

@@ -13,16 +13,16 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
-from node.engine.counts cimport signed_count
-from node.engine.doubles cimport DOUBLE_BYTES_MAX, write_double
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport is_whole, parse_integer, write_integer
-from node.engine.random cimport below
+from node.engine.core.counts cimport signed_count
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport is_whole, parse_integer, write_integer
+from node.engine.core.random cimport below
 from node.engine.popping cimport Wanted, read_wanted
-from node.engine.records cimport double_of, is_big, key_bytes, key_of
+from node.engine.core.records cimport double_of, is_big, key_bytes, key_of
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
-from node.engine.table cimport Table
+from node.engine.core.table cimport Table
 from node.engine.zsets.common cimport (
     ALONE, PAIRS, WITH_SCORES, create_zset, drop_if_empty, find_zset, number, read_zset,
     reply_member, reply_span,

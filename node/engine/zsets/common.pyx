@@ -4,14 +4,14 @@
 from libc.stdint cimport int64_t
 from libc.string cimport memset
 
-from node.engine.buffer cimport Buffer, close
-from node.engine.doubles cimport parse_double
-from node.engine.items cimport read_item, skip_item
-from node.engine.memory cimport allocate, free
-from node.engine.records cimport VALUE, is_big, key_bytes, key_of
+from node.engine.core.buffer cimport Buffer, close
+from node.engine.core.doubles cimport parse_double
+from node.engine.core.items cimport read_item, skip_item
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport VALUE, is_big, key_bytes, key_of
 from node.engine.request cimport of_type
-from node.engine.values cimport release
-from node.engine.ranking cimport Place, entry_in, locate, move_back
+from node.engine.core.values cimport release
+from node.engine.core.ranking cimport Place, entry_in, locate, move_back
 from node.engine.zsets.value cimport (
     SMALL_ZSET, Cursor, big_zset, finish_zset, first_item, is_zset, new_zset, next_member, open_cursor, score_in, score_width,
     scores_of, zset_length,

@@ -4,7 +4,7 @@
 As a replica, or as the target of a slot migration, these servers skip a command that they cannot run.
 """
 
-from node.engine.doubles cimport DOUBLE_BYTES_MAX, write_double
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.request cimport Key, Request
 from node.engine.zsets.value cimport Cursor, Member, next_member, open_cursor, zset_length
 

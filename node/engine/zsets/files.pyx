@@ -12,21 +12,21 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
-from node.engine.buffer cimport Buffer, append, reserve
-from node.engine.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
+from node.engine.core.buffer cimport Buffer, append, reserve
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
 from node.engine.files.elements cimport (
     LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, has, reply_error, skip_bytes, skip_strings
 from node.engine.files.writing cimport write_length, write_string
-from node.engine.items cimport item_bytes, read_item, write_item
-from node.engine.limits cimport Limits
-from node.engine.numbers cimport is_whole
-from node.engine.ranking cimport Entry, Place, Ranking, entry_in, fill, locate, move_back, sort_entries
-from node.engine.records cimport DOUBLE, is_big, key_bytes, key_of, new_record
-from node.engine.table cimport expect_keys
-from node.engine.values cimport STEP_ELEMENTS, Loaded, Saving, register_code
+from node.engine.core.items cimport item_bytes, read_item, write_item
+from node.engine.core.limits cimport Limits
+from node.engine.core.numbers cimport is_whole
+from node.engine.core.ranking cimport Entry, Place, Ranking, entry_in, fill, locate, move_back, sort_entries
+from node.engine.core.records cimport DOUBLE, is_big, key_bytes, key_of, new_record
+from node.engine.core.table cimport expect_keys
+from node.engine.core.values cimport STEP_ELEMENTS, Loaded, Saving, register_code
 from node.engine.zsets.value cimport (
     COUNT_BYTES, SMALL_ZSET, BigZset, Cursor, Member, big_zset, finish_zset, new_zset, next_member, open_cursor, put_score,
     width_for, zset_length, zset_type,

@@ -9,8 +9,8 @@ from libc.stdint cimport int64_t
 from libc.stdio cimport snprintf
 
 from node.engine.command cimport engine_handler
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport write_integer
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport write_integer
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.zsets.commands cimport CH, NX, XX, set_scores
 from node.engine.zsets.common cimport number, read_zset

@@ -11,12 +11,12 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport qsort
 
 from node.engine.command cimport engine_handler
-from node.engine.doubles cimport parse_double
-from node.engine.memory cimport allocate, free, resized
-from node.engine.numbers cimport parse_integer
-from node.engine.records cimport DOUBLE, new_record
+from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.numbers cimport parse_integer
+from node.engine.core.records cimport DOUBLE, new_record
 from node.engine.request cimport FAILED, Key, Request
-from node.engine.table cimport hash_of, insert
+from node.engine.core.table cimport hash_of, insert
 from node.engine.zsets.common cimport read_zset, store_zset
 from node.engine.zsets.effects cimport propagate_stored
 from node.engine.zsets.geo cimport read_position, read_unit, reply_distance, reply_position

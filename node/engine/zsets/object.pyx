@@ -5,18 +5,18 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.buffer cimport Buffer
-from node.engine.limits cimport Limits, limits_of
-from node.engine.records cimport DOUBLE, is_big, new_record, value_of
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.limits cimport Limits, limits_of
+from node.engine.core.records cimport DOUBLE, is_big, new_record, value_of
 from node.engine.request cimport Key
-from node.engine.table cimport find, hash_of, insert, record_at
-from node.engine.values cimport Held, made_of
+from node.engine.core.table cimport find, hash_of, insert, record_at
+from node.engine.core.values cimport Held, made_of
 from node.engine.zsets.value cimport (
     BigZset, Cursor, Member, big_zset, find_score, finish_zset, is_zset, new_zset, next_member, open_cursor, order_all,
     remove_member, set_score, zset_length,
 )
 
-from node.engine.values import show
+from node.engine.core.values import show
 
 
 Entry = tuple[float, bytes]

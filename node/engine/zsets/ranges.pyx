@@ -14,12 +14,12 @@ from libc.stdint cimport int64_t
 from libc.string cimport strlen
 
 from node.engine.command cimport engine_handler
-from node.engine.doubles cimport parse_bound
-from node.engine.numbers cimport write_integer
-from node.engine.records cimport DOUBLE, new_record
+from node.engine.core.doubles cimport parse_bound
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport DOUBLE, new_record
 from node.engine.request cimport FOUND, FAILED, Key, Request
-from node.engine.table cimport hash_of, insert
-from node.engine.values cimport big_bytes
+from node.engine.core.table cimport hash_of, insert
+from node.engine.core.values cimport big_bytes
 from node.engine.zsets.common cimport (
     ALONE, WITH_SCORES, drop_if_empty, find_zset, read_zset, reply_span, store_zset,
 )

@@ -3,15 +3,15 @@
 from libc.stdint cimport int16_t, int32_t, int64_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
-from node.engine.buffer cimport Buffer
-from node.engine.items cimport read_item
-from node.engine.limits cimport Limits
-from node.engine.records cimport KIND, PACKED, TYPE, big_value, is_big, value_bytes, value_of
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.items cimport read_item
+from node.engine.core.limits cimport Limits
+from node.engine.core.records cimport KIND, PACKED, TYPE, big_value, is_big, value_bytes, value_of
 from node.engine.request cimport Key
-from node.engine.table cimport Table
-from node.engine.values cimport Type, Value
-from node.engine.ranking cimport Place, Ranking, entry_in, move_on
-from node.engine.records cimport key_bytes, key_of
+from node.engine.core.table cimport Table
+from node.engine.core.values cimport Type, Value
+from node.engine.core.ranking cimport Place, Ranking, entry_in, move_on
+from node.engine.core.records cimport key_bytes, key_of
 
 cdef enum:
     SMALL_ZSET = PACKED | TYPE  # kind and type of a record that holds a small set

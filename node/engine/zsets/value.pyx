@@ -20,19 +20,19 @@ from libc.math cimport INFINITY, nextafter
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove
 
-from node.engine.buffer cimport append, reserve
-from node.engine.items cimport find_item, item_bytes, read_item, skip_item, write_item
-from node.engine.memory cimport allocate, free
-from node.engine.records cimport (
+from node.engine.core.buffer cimport append, reserve
+from node.engine.core.items cimport find_item, item_bytes, read_item, skip_item, write_item
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport (
     DOUBLE, VALUE, changed_record, double_of, free_record, key_bytes, key_of, new_record, stretched_record,
     value_bytes, value_of,
 )
-from node.engine.table cimport (
+from node.engine.core.table cimport (
     close_some, find, following, hash_of, insert, open_table, put_back, record_at, records_bytes, replace, table_bytes,
     take,
 )
-from node.engine.values cimport register_type, release
-from node.engine.ranking cimport (
+from node.engine.core.values cimport register_type, release
+from node.engine.core.ranking cimport (
     Entry, add_entry, close_chunks, fill, locate, rank_of, ranking_bytes, sort_entries, take_entries, take_entry,
 )
 

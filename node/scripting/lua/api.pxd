@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 cdef extern from *:
     """

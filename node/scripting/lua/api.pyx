@@ -5,7 +5,7 @@ Lua raises errors with a long jump, and can run out of memory whenever a value i
 creates values must hold no Python object and no memory of its own: text is built in the host's buffer.
 """
 
-from node.engine.buffer cimport reserve
+from node.engine.core.buffer cimport reserve
 
 
 cdef extern from "<dlfcn.h>" nogil:

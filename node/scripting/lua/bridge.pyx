@@ -23,9 +23,9 @@ from node.scripting.lua.heap cimport free_spare, reallocate
 from node.scripting.lua.json cimport push_cjson
 from node.scripting.lua.msgpack cimport push_cmsgpack
 from node.scripting.lua.replies cimport TOO_DEEP, TOO_LONG, argument_at, push_error, push_reply, write_reply
-from node.engine.buffer cimport clear, close as close_buffer
-from node.engine.doubles cimport DOUBLE_BYTES_MAX
-from node.engine.memory cimport allocate, free
+from node.engine.core.buffer cimport clear, close as close_buffer
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
+from node.engine.core.memory cimport allocate, free
 
 cdef enum:
     BY_COUNT = 8  # the mask of the count hook

@@ -7,7 +7,7 @@ cached by size, which Lua passes in, for later scripts. That makes a short scrip
 from libc.stdlib cimport free, realloc
 from libc.string cimport memcpy
 
-from node.engine.memory cimport free as free_counted
+from node.engine.core.memory cimport free as free_counted
 
 cdef enum:
     SMALL_BYTES = 320

@@ -14,7 +14,7 @@ from node.scripting.lua.api cimport (
     BOOLEAN, LONG, NIL, NUMBER, POINTER, SECOND_UPVALUE, STRING, TABLE, Function, add_text, define, host_of, lua, more_text, pop,
     push_text,
 )
-from node.engine.numbers cimport write_integer
+from node.engine.core.numbers cimport write_integer
 
 cdef enum:
     PRECISION_MAX = 14

@@ -12,7 +12,7 @@ from node.scripting.lua.api cimport (
     BIG_NUMBER, BOOLEAN, DOUBLE, ERR, IS_COUNTED, MAP, NIL, NUMBER, OK, SET, STRING, TABLE, VERBATIM_STRING, Kept, lua, need_stack,
     pop, push_field, push_kept, truncated,
 )
-from node.engine.doubles cimport write_double
+from node.engine.core.doubles cimport write_double
 
 cdef enum:
     DEPTH_MAX = 1000  # nesting limit for a script's return value

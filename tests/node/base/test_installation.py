@@ -32,8 +32,8 @@ def rename(module: Path) -> None:
 @pytest.mark.parametrize(
     ("damage", "name", "reason"),
     [
-        (remove, "engine/disposal", "node.engine"),
-        (remove, "engine/table", "No module named 'node.engine.table'"),
+        (remove, "engine/core/disposal", "node.engine"),
+        (remove, "engine/core/table", "No module named 'node.engine.core.table'"),
         (truncate, "engine/strings/bits", "file too short"),
         (rename, "engine/zsets/value", "No module named 'node.engine.zsets.value'"),
     ],

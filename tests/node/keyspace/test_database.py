@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gossip.slots import key_slot
-from node.engine.disposal import EXPIRED, free_later
+from node.engine.core.disposal import EXPIRED, free_later
 from node.keyspace.changes import Changes
 from node.keyspace.database import PARTITION_KEYS, Database, Policy
 from node.resp.encode import command

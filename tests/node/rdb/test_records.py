@@ -16,7 +16,7 @@ import hiredis
 import pytest
 
 from gossip.slots import key_slot
-from node.engine.doubles import text as double_text
+from node.engine.core.doubles import text as double_text
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.partition import Table
 from node.engine.lists.object import List

@@ -2,7 +2,7 @@
 
 from libc.string cimport memcpy
 
-from node.engine.memory cimport free, resized
+from node.engine.core.memory cimport free, resized
 
 cdef enum:
     KEPT_BYTES = 1 << 18

@@ -25,7 +25,7 @@ from libc.stdlib cimport abort, malloc, realloc
 from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
-from node.engine.bounds cimport bounded
+from node.engine.core.bounds cimport bounded
 
 
 cdef extern from "<sys/mman.h>" nogil:

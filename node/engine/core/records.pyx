@@ -5,9 +5,9 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
-from node.engine.bounds cimport bounded
-from node.engine.memory cimport block_bytes, give_block, take_block
-from node.engine.values cimport release, shared
+from node.engine.core.bounds cimport bounded
+from node.engine.core.memory cimport block_bytes, give_block, take_block
+from node.engine.core.values cimport release, shared
 
 
 cdef enum:

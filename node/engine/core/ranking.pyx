@@ -15,8 +15,8 @@ from libc.stdint cimport uint16_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcmp, memcpy, memmove
 
-from node.engine.memory cimport allocate, free, resized
-from node.engine.records cimport key_bytes, key_of
+from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.records cimport key_bytes, key_of
 
 
 cdef enum:

@@ -9,7 +9,7 @@ that removes many keys frees at most `PIECES` of them itself.
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.base.clock cimport now_ns
-from node.engine.memory cimport resized
+from node.engine.core.memory cimport resized
 
 
 cdef enum:

@@ -7,7 +7,7 @@ import random
 from crcmod.predefined import mkPredefinedCrcFun
 
 from gossip.slots import key_slot
-from node.engine import crc16
+from node.engine.core import crc16
 
 
 def test_every_entry_of_the_tables_agrees_with_crcmod() -> None:

@@ -11,8 +11,8 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport strtod
 from libc.string cimport memcpy, memset
 
-from node.engine.memory cimport allocate, free
-from node.engine.numbers cimport write_integer
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport write_integer
 
 cdef extern from *:
     """

@@ -2,8 +2,8 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from node.engine.memory cimport prefetch
-from node.engine.records cimport free_record
+from node.engine.core.memory cimport prefetch
+from node.engine.core.records cimport free_record
 
 
 cdef extern from *:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from node.base.errors import CommandError
-from node.engine import doubles
+from node.engine.core import doubles
 from node.registry.args import c_float, finite_float
 from node.resp.encode import format_double
 

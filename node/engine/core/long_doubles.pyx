@@ -10,7 +10,7 @@ from libc.stdio cimport snprintf
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
 
-from node.engine.numbers cimport write_integer
+from node.engine.core.numbers cimport write_integer
 
 cdef enum:
     DECIMALS = 17

@@ -7,8 +7,8 @@ command. Its capacity must be known in advance.
 
 from libc.string cimport memset
 
-from node.engine.memory cimport allocate, free
-from node.engine.table cimport hash_of
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.table cimport hash_of
 
 secret = hash_of("elements", 8) | 1  # unpredictable, so clients cannot choose strings that collide
 

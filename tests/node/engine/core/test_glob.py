@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 
-from node.engine.glob import glob_matches
+from node.engine.core.glob import glob_matches
 from node.values.glob import compile_glob
 
 _PATTERN = b"ab*?[]^-\\AB"

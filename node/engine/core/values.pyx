@@ -8,8 +8,8 @@ its own record without a key, which holds a copy of a small value or a reference
 from libc.string cimport strlen
 from posix.strings cimport strncasecmp
 
-from node.engine.buffer cimport close
-from node.engine.records cimport (
+from node.engine.core.buffer cimport close
+from node.engine.core.records cimport (
     KIND, TYPE, VALUE, big_value, free_record, is_big, new_record, value_bytes, value_of,
 )
 

@@ -6,10 +6,10 @@ A small collection is stored in its record. For a big one, the record points to 
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
-from node.engine.buffer cimport Buffer
-from node.engine.disposal cimport Free, let_go
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.disposal cimport Free, let_go
 from node.engine.files.reading cimport Input
-from node.engine.limits cimport Limits
+from node.engine.core.limits cimport Limits
 
 cdef enum:
     # The target server for hashes with field deadlines: `node.rdb.primitives.FieldExpiry`

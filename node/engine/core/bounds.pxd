@@ -3,7 +3,7 @@
 Sizes of blocks are rounded up (`block_bytes`), and an overrun into the spare bytes would go unnoticed.
 """
 
-from node.engine.memory cimport block_bytes
+from node.engine.core.memory cimport block_bytes
 
 
 cdef extern from * nogil:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import redis
-from node.engine.regex import regex_matches
+from node.engine.core.regex import regex_matches
 
 TEXTS = [
     b"", b"a", b"b", b"ab", b"abc", b"A", b"aB", b"foo bar", b"foo_bar 12", b"x\ny",

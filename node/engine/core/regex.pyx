@@ -19,7 +19,7 @@ Source: TRE's syntax page; redis-server 8.8 for the edge cases.
 
 from libc.string cimport memcmp, memcpy, memset, strlen
 
-from node.engine.buffer cimport append, close, reserve
+from node.engine.core.buffer cimport append, close, reserve
 
 
 cdef enum:

@@ -12,9 +12,9 @@ entry above the record's address, so a record is seldom looked at in vain, and g
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.memory cimport allocate, allocated_bytes, prefetch_block, free
-from node.engine.random cimport below
-from node.engine.records cimport (
+from node.engine.core.memory cimport allocate, allocated_bytes, prefetch_block, free
+from node.engine.core.random cimport below
+from node.engine.core.records cimport (
     NOTED, free_record, is_big, key_bytes, key_of, new_record, note_of, noted_record, record_bytes, write_note,
 )
 

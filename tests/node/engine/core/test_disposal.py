@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from node.engine import disposal, memory
+from node.engine.core import disposal, memory
 
 MEMBERS = 20_000
 

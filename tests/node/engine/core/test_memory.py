@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from node.engine import disposal
+from node.engine.core import disposal
+from node.engine.core.memory import in_use
 from node.engine.keyspace.partition import Table
-from node.engine.memory import in_use
 
 PAGE_BYTES = 16384
 
@@ -61,7 +61,7 @@ def test_only_the_engine_uses_the_allocator_of_the_c_library() -> None:
     """A block that one of them allocates and the other frees would make used_memory drift. These are not
     counted: Lua's heap, the buffers of I/O threads, the shared read buffer and the table of held slots.
     """
-    root = Path(__file__).parents[3]
+    root = Path(__file__).parents[4]
     sources = [path for pattern in ("*.pyx", "*.pxd") for path in (root / "node").rglob(pattern)]
     direct = re.compile(r"libc\.stdlib cimport .*\b(free|malloc|calloc|realloc)\b")
     users = {path.name for path in sources if direct.search(path.read_text())}

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 
-from node.engine.buffer cimport Buffer
+from node.engine.core.buffer cimport Buffer
 
 cdef enum:
     REGEX_BYTES_MAX = 2048

@@ -14,7 +14,7 @@ with a set member of ten letters, 16.
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.values cimport Value
+from node.engine.core.values cimport Value
 
 cdef enum:
     STRING = 0  # its bytes are in the record

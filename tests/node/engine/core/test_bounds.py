@@ -16,12 +16,12 @@ from waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-MODULES = ["node.engine.memory", "node.engine.records"]
+MODULES = ["node.engine.core.memory", "node.engine.core.records"]
 
 # Calls C functions of records.pyx. The record has 4 + 1 + 4 bytes, in a block of 12.
 PROLOGUE = """
 from ctypes import *
-from node.engine import records
+from node.engine.core import records
 
 def call(name, *arguments):
     capsule = py_object(records.__pyx_capi__[name])

@@ -1,0 +1,1 @@
+"""The basics that all types use: memory, records, tables, numbers and patterns."""
